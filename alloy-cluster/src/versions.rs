@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | 1 | drops a message that has anything unknown in it |
 //! | 2 | skips kinds and trailing fields that it does not know; its packets tell the versions that it speaks |
+//! | 3 | reports its backlogs, and the keys that it cannot work on; its packets are those of version 2 |
 //!
 //! A member announces its versions in its attributes, which gossip brings to all members, also
 //! through members of version 1. Two members use the highest version that both speak. A node whose
@@ -27,7 +28,7 @@ pub(crate) const REVISION_COUNTER: u32 = 0x00ff_ffff;
 
 impl Versions {
     /// The versions that this program speaks.
-    pub(crate) const SPOKEN: Versions = Versions { lowest: 1, highest: 2 };
+    pub(crate) const SPOKEN: Versions = Versions { lowest: 1, highest: 3 };
 
     /// Returns the highest version that both speak.
     pub(crate) fn common(self, other: Versions) -> Option<u8> {

@@ -103,8 +103,9 @@ impl View {
         self
     }
 
-    /// Returns true if the member with that name understands messages of that version.
-    pub(crate) fn understands(&self, name: &NodeName, version: u8) -> bool {
+    /// Returns true if the member with that name understands messages of that version of the protocol. Release 0.1.0
+    /// speaks at most version 2. A view that [`View::new`] has made knows no versions.
+    pub fn understands(&self, name: &NodeName, version: u8) -> bool {
         let known = self.index_of(name).and_then(|index| self.content.versions.get(index));
         known.is_some_and(|highest| *highest >= version)
     }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `labels.rs` | a label set in one packed, sorted allocation |
 //! | `samples.rs` | a batch of samples: one scrape of one target, with exemplars if there are any |
+//! | `lane.rs` | the lanes of series that move between the members of a cluster |
 //! | `recurring.rs` | a batch whose series are known from an earlier one |
 //! | `native_histogram.rs` | a sample that is a whole histogram |
 //! | `metadata.rs` | type, help and unit of a family of metrics |
@@ -16,6 +17,7 @@
 //! Invariant: this module uses no wire formats, no files and no async runtime.
 
 mod labels;
+mod lane;
 mod logs;
 mod metadata;
 mod metrics;
@@ -27,6 +29,7 @@ mod samples;
 mod work;
 
 pub use labels::{LabelName, Labels, LabelsRef};
+pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use logs::{LogBatch, LogEntry, LogStream, Origin, TENANT_LABEL};
 pub use metadata::{Metadata, MetricType};
 pub use metrics::{Collect, Histogram, Page};
