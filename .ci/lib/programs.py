@@ -74,7 +74,7 @@ class Program:
 
     def __init__(self, name: str, command: Sequence[object], port: int = 0, ready: str = "/metrics", environment: dict[str, str] | None = None) -> None:
         self.name, self.command, self.port, self.ready, self.environment = name, command, port, ready, environment or {}
-        self.log = FOLDER / f"{name}.log"
+        self.host, self.log = "127.0.0.1", FOLDER / f"{name}.log"
         self.child: subprocess.Popen[bytes] | None = None
 
     def launch(self) -> None:
@@ -113,7 +113,7 @@ class Program:
             fail(f"{self.name} was to end in an orderly way: exit code {code}")
 
     def get(self, path: str, headers: dict[str, str] | None = None, timeout_s: float = 60) -> str:
-        request = urllib.request.Request(f"http://127.0.0.1:{self.port}{path}", headers=headers or {})
+        request = urllib.request.Request(f"http://{self.host}:{self.port}{path}", headers=headers or {})
         with urllib.request.urlopen(request, timeout=timeout_s) as answer:
             text: bytes = answer.read()
         return text.decode()
@@ -180,7 +180,7 @@ def cluster(names: Sequence[str], config: str) -> list[Agent]:
     return agents
 
 
-def members_agree(agents: Iterable[Agent]) -> None:
+def members_agree(agents: Iterable[Program]) -> None:
     """Waits until each of these sees exactly these, all as participants."""
     names = sorted(agent.name for agent in agents)
     wait_until(f"{', '.join(names)} see each other and nobody else", lambda: all(

@@ -1,0 +1,116 @@
+"""Compares what the sources served with what is stored. Whether a difference is allowed is decided in `allowed.py`."""
+
+import collections
+import dataclasses
+import math
+import statistics
+from collections.abc import Iterator
+
+from .evidence import DECISION_WAIT_S, INTERVAL_S, TARGETS, Answer, Arrival, Evidence, Push
+
+
+@dataclasses.dataclass(frozen=True)
+class Difference:
+    kind: str
+    subject: str
+    # When the source served the data, or when the slot was due.
+    at: float
+    # The member that got the data. For a slot without a scrape, the one that scraped the target last.
+    member: str = ""
+    # For doubled data: who got or delivered each copy, and when.
+    copies: tuple[Arrival, ...] = ()
+    # For a slot without a sample: since when the target has none. For pushed data: when the first attempt to send it began.
+    since: float = math.inf
+    # Whether a client had to repeat its request.
+    was_repeated: bool = False
+
+
+def differences(evidence: Evidence) -> list[Difference]:
+    found = [difference for target in range(TARGETS) for difference in of_target(evidence, target)]
+    return sorted([*found, *of_lines(evidence), *of_traces(evidence), *of_deltas(evidence)], key=lambda difference: difference.at)
+
+
+def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
+    """Each slot must have one answer, and its sample."""
+    subject, ups = f"target {target}", evidence.ups[target]
+    # A late scrape has its own time, between its slot and the next one. All others have the time of their slot.
+    phase_ms = statistics.mode(round(at * 1000) % (INTERVAL_S * 1000) for at, _ in ups)
+    slots: dict[int, list[Answer]] = collections.defaultdict(list)
+    for answer in evidence.answers:
+        if answer.target == target:
+            slots[slot_of(evidence.samples.get(answer.number, answer.at), phase_ms)].append(answer)
+    first, member, since = slot_of(evidence.begin, phase_ms) + 1, "", math.inf
+    for slot in range(min(slots), slot_of(evidence.end, phase_ms)):
+        due, answers = slot * INTERVAL_S + phase_ms / 1000, slots[slot]
+        stored = [answer for answer in answers if answer.number in evidence.samples]
+        member, since = answers[-1].member if answers else member, math.inf if stored else min(since, due)
+        if slot < first:
+            continue
+        if not answers:
+            yield Difference("slot not scraped", subject, due, member, since=since)
+        elif not stored:
+            yield Difference("scrape lost", subject, answers[-1].at, member, since=since)
+        elif len(answers) > 1:
+            copies = tuple(Arrival(answer.member, answer.at) for answer in answers)
+            yield Difference("slot stored twice" if len(stored) > 1 else "slot scraped twice", subject, answers[0].at, answers[0].member, copies)
+    for at, value in ups:
+        if value == 0 and at > evidence.begin:
+            yield Difference("false up = 0", subject, at)
+
+
+def slot_of(at: float, phase_ms: int) -> int:
+    return (round(at * 1000) - phase_ms) // (INTERVAL_S * 1000)
+
+
+def of_lines(evidence: Evidence) -> Iterator[Difference]:
+    for (file, number), at in evidence.lines.items():
+        copies = tuple(evidence.stored_lines.get((file, number), {}).values())
+        if len(copies) != 1:
+            yield Difference("line stored twice" if copies else "line lost", f"file {file} line {number}", at, copies[0].member if copies else "", copies)
+
+
+def of_traces(evidence: Evidence) -> Iterator[Difference]:
+    """A trace with an error must arrive whole and once, and any other not at all."""
+    for trace in evidence.traces:
+        for place, push in enumerate(trace.spans):
+            copies = tuple(evidence.stored_spans.get((trace.number, place), []))
+            # A span cannot be sampled for an error that comes after the decision.
+            is_too_early = trace.error == 1 and place == 0 and trace.spans[-1].acknowledged - push.at > DECISION_WAIT_S - 1
+            if trace.error is None:
+                kind = "span of an unsampled trace stored" if copies else ""
+            elif copies:
+                kind = "span stored twice" if len(copies) > 1 else ""
+            else:
+                kind = "span lost" if place == trace.error else "" if is_too_early else "trace incomplete"
+            if kind:
+                yield of_push(kind, f"trace {trace.number} span {place}", push, copies)
+
+
+def of_deltas(evidence: Evidence) -> Iterator[Difference]:
+    """At each point, the counter must increase by the point's delta. As in PromQL, a lower value means that it has begun at zero again."""
+    increases: dict[float, float] = collections.defaultdict(float)
+    for series in evidence.totals:
+        before = 0.0
+        for at, value in series:
+            increases[at] += value - before if value >= before else value
+            before = value
+    since = -math.inf
+    # A point whose sample is missing is still counted if the next sample includes it.
+    waiting: list[tuple[Push, int]] = []
+    for push, delta in evidence.deltas:
+        waiting.append((push, delta))
+        seen = [increase for at, increase in increases.items() if since < at <= push.at]
+        if not seen and push is not evidence.deltas[-1][0]:
+            continue
+        expected = sum(delta for _, delta in waiting)
+        if sum(seen) != expected:
+            first = dataclasses.replace(waiting[0][0], was_repeated=any(push.was_repeated for push, _ in waiting))
+            kind = "delta lost" if sum(seen) < expected else "delta counted twice"
+            yield of_push(kind, f"{len(waiting)} points add {expected}, the counter {sum(seen):.0f}", first, ())
+        since, waiting = push.at, []
+
+
+def of_push(kind: str, subject: str, push: Push, copies: tuple[Arrival, ...]) -> Difference:
+    if push.acknowledged == math.inf:
+        return Difference("push never acknowledged", subject, push.at)
+    return Difference(kind, subject, push.acknowledged, push.member, copies, push.at, push.was_repeated)

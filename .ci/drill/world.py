@@ -1,0 +1,231 @@
+"""The sources and the endpoints around the agents. They note what they serve and store in the evidence."""
+
+import http.client
+import itertools
+import json
+import os
+import threading
+import time
+from collections.abc import Callable
+
+from lib import FOLDER, Prometheus, otlp, run
+from lib.received import fields, text, unsnap
+from lib.servers import Quiet, serve
+
+from .evidence import TARGETS, Answer, Arrival, Event, Evidence, Push, Trace
+from .members import ADDRESSES, LOGS, OTLP_PORT, SHARED, WORLD, WORLD_PORT, Member
+
+FILES = 8
+NAMES_BY_ADDRESS = {address: name for name, address in ADDRESSES.items()}
+# A delay of the drill or of Prometheus above this counts as a stall of the machine.
+STALL_S = 0.4
+# Segments are allocated ahead, so a full disk is felt only when one is full. Pages of this size fill one within a few scrapes.
+PADDING_BYTES = 200_000
+
+
+class World:
+    def __init__(self, evidence: Evidence, members: list[Member]) -> None:
+        self.evidence, self.members, self.prometheus = evidence, members, Prometheus()
+        self.prometheus.log = LOGS / "prometheus.log"
+        # Held to add to the evidence, and to read it.
+        self.lock = threading.RLock()
+        self.is_over, self.rotations = False, 0
+        self.turns = itertools.count()
+        self.requests = (LOGS / "requests.log").open("w", buffering=1)
+        # In memory, so that a busy disk delays nothing.
+        for folder in (SHARED, FOLDER / "prometheus"):
+            folder.mkdir()
+            run("mount", "-t", "tmpfs", "tmpfs", folder)
+        self.write_lines()
+        Handler.world = self
+        serve(Handler, WORLD_PORT, WORLD)
+
+    def start_sources(self) -> None:
+        self.repeat(self.write_lines, 0.2)
+        self.repeat(self.push_delta, 0.5)
+        self.repeat(lambda: threading.Thread(target=self.push_trace, daemon=True).start(), 0.3)
+        threading.Thread(target=self.watch_machine, daemon=True).start()
+
+    def repeat(self, work: Callable[[], None], pause_s: float) -> None:
+        def until_over() -> None:
+            while not self.is_over:
+                work()
+                time.sleep(pause_s)
+
+        threading.Thread(target=until_over, daemon=True).start()
+
+    def watch_machine(self) -> None:
+        while True:
+            begin = time.time()
+            time.sleep(0.05)
+            self.note_delay(begin)
+
+    def note_delay(self, begin: float) -> None:
+        if time.time() - begin > STALL_S:
+            self.evidence.events.append(Event("machine stalled", (), begin, time.time()))
+
+    def is_now(self, kind: str, member: str) -> bool:
+        return any(event.covers(time.time()) and (not event.members or member in event.members) for event in self.evidence.of(kind))
+
+    def write_lines(self) -> None:
+        with self.lock:
+            number = len(self.evidence.lines) // FILES
+            for file in range(FILES):
+                with (SHARED / f"{file}.log").open("a") as log:
+                    log.write(f"file {file} line {number}\n")
+                self.evidence.lines[file, number] = time.time()
+
+    def rotate_files(self) -> None:
+        with self.lock:
+            self.rotations += 1
+            for file in range(FILES):
+                for age in range(self.rotations, 0, -1):
+                    (SHARED / f"{file}.log{f'.{age - 1}' if age > 1 else ''}").rename(SHARED / f"{file}.log.{age}")
+            self.write_lines()
+
+    def push_delta(self) -> None:
+        deltas = self.evidence.deltas
+        push, delta = Push(round(time.time(), 3)), 5 + len(deltas) * 7 % 11
+        since = deltas[-1][0].at if deltas else push.at - 1
+        point = {"startTimeUnixNano": f"{round(since * 1000)}000000", "timeUnixNano": f"{round(push.at * 1000)}000000", "asInt": delta}
+        with self.lock:
+            deltas.append((push, delta))
+        self.push(push, "metrics", {"name": "orders", "sum": {"aggregationTemporality": 1, "isMonotonic": True, "dataPoints": [point]}})
+
+    def push_trace(self) -> None:
+        with self.lock:
+            number = len(self.evidence.traces)
+            trace = Trace(number, (0, 1, 0, 1, None)[number % 5], [])
+            self.evidence.traces.append(trace)
+        for place in range(2):
+            trace.spans.append(Push(time.time()))
+            self.push(trace.spans[place], "traces", {
+                "traceId": f"{(number + 1) * 0x9E3779B97F4A7C15F39CC0605CEDC835 % 2**128:032x}", "spanId": f"{place + 1:016x}", "name": f"{number} {place}",
+                "status": {"code": 2 if place == trace.error else 0},
+            })
+            time.sleep(0.5)
+
+    def push(self, push: Push, signal: str, item: otlp.Json) -> None:
+        """Sends an item to the members in turn, until one acknowledges it."""
+        body = json.dumps(otlp.message(signal, {"service.name": "shop", "service.instance.id": "1"}, [item]))
+        while True:
+            in_service = [member for member in self.members if member.is_in_service]
+            if in_service and self.offer(push, in_service[next(self.turns) % len(in_service)], signal, body):
+                return
+            time.sleep(0.2)
+
+    def offer(self, push: Push, member: Member, signal: str, body: str) -> bool:
+        connection = http.client.HTTPConnection(member.host, OTLP_PORT, timeout=0.5)
+        try:
+            connection.connect()
+        except OSError:
+            return False
+        status = 0
+        try:
+            connection.sock.settimeout(8)
+            connection.request("POST", f"/v1/{signal}", body, {"Content-Type": "application/json"})
+            status = connection.getresponse().status
+        except (OSError, http.client.HTTPException):
+            pass
+        connection.close()
+        if status == 200:
+            push.member, push.acknowledged = member.name, time.time()
+        else:
+            push.was_repeated = True
+            self.note(member.name, f"does not acknowledge {signal} of {clock(push.at)}: {status or 'no answer'}")
+        return status == 200
+
+    def note(self, member: str, what: str) -> None:
+        with self.lock:
+            self.requests.write(f"{clock(time.time())} {member} {what}\n")
+
+    def list_targets(self, member: str) -> bytes:
+        targets = range(0 if self.is_now("targets unlisted", member) else TARGETS)
+        groups = [{"targets": [f"{WORLD}:{WORLD_PORT}"], "labels": {"__metrics_path__": f"/page/{target}", "target": str(target)}} for target in targets]
+        return json.dumps(groups).encode()
+
+    def page(self, target: int, member: str) -> bytes:
+        with self.lock:
+            number = len(self.evidence.answers)
+            self.evidence.answers.append(Answer(number, target, member, time.time()))
+        self.note(member, f"scrapes target {target}: answer {number}")
+        padding = f'padding{{text="{os.urandom(PADDING_BYTES // 2).hex()}"}} 1\n' if self.is_now("full disk", member) else ""
+        return f"answer {number}\n{padding}".encode()
+
+    def store_samples(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
+        begin, connection = time.time(), http.client.HTTPConnection("127.0.0.1", self.prometheus.port)
+        connection.request("POST", "/api/v1/write", body, headers)
+        answer = connection.getresponse()
+        said = answer.read()
+        connection.close()
+        self.note_delay(begin)
+        return answer.status, said
+
+    def store_lines(self, body: bytes, member: str) -> None:
+        with self.lock:
+            for stream in fields(unsnap(body), 1):
+                for entry in fields(stream, 2):
+                    _, file, _, number = text(entry, 2).split()
+                    copies = self.evidence.stored_lines.setdefault((int(file), int(number)), {})
+                    copies.setdefault((text(stream, 1), fields(entry, 1)[0]), Arrival(member, time.time()))
+
+    def store_spans(self, body: bytes, member: str) -> None:
+        with self.lock:
+            for span in (span for resource in fields(body, 1) for scope in fields(resource, 2) for span in fields(scope, 2)):
+                number, place = text(span, 5).split()
+                self.evidence.stored_spans.setdefault((int(number), int(place)), []).append(Arrival(member, time.time()))
+
+    def read_prometheus(self) -> None:
+        """Copies what Prometheus has stored into the evidence."""
+        self.evidence.samples = {int(value): at for series in self.series("answer").values() for at, value in series}
+        self.evidence.ups = {int(dict(labels)["target"]): series for labels, series in self.series("up").items()}
+        self.evidence.totals = list(self.series("orders_total").values())
+
+    def series(self, name: str) -> dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]:
+        return {tuple(row["metric"].items()): [(at, float(value)) for at, value in row["values"]] for row in self.prometheus.query(f"{name}[1h]")}
+
+
+class Handler(Quiet):
+    """Discovery, targets and endpoints. The address of a client tells which member it is."""
+
+    world: World
+    disable_nagle_algorithm = True
+
+    def do_GET(self) -> None:
+        member = NAMES_BY_ADDRESS[self.client_address[0]]
+        if self.path != "/targets":
+            self.answer(200, self.world.page(int(self.path.removeprefix("/page/")), member), Content_Type="text/plain; version=0.0.4")
+        elif self.world.is_now("discovery away", member):
+            self.answer(503)
+        else:
+            self.answer(200, self.world.list_targets(member), Content_Type="application/json")
+
+    def do_POST(self) -> None:
+        member, size = NAMES_BY_ADDRESS[self.client_address[0]], int(self.headers["Content-Length"])
+        # A body is incomplete if the member was killed while it sent it.
+        try:
+            body = self.body()
+        except EOFError:
+            return
+        if self.headers["Content-Encoding"] != "gzip" and len(body) < size:
+            return
+        status, said = 200, b""
+        if self.world.is_now("endpoint away", member):
+            status = 503
+        elif self.path == "/samples":
+            status, said = self.world.store_samples(body, dict(self.headers))
+        elif self.path == "/lines":
+            self.world.store_lines(body, member)
+        else:
+            self.world.store_spans(body, member)
+        self.world.note(member, f"sends {size} bytes to {self.path}: {status} {said.decode().strip()[:100]}")
+        # An endpoint of spans cannot recognize a repeated request, so its answers are never lost.
+        if self.path != "/v1/traces" and self.world.is_now("answers lost", member):
+            self.close_connection = True
+        else:
+            self.answer(status, said)
+
+
+def clock(at: float) -> str:
+    """Returns a time as the agents' logs have it."""
+    return f"{time.strftime('%H:%M:%S', time.gmtime(at))}.{int(at % 1 * 1000):03}"
