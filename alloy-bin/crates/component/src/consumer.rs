@@ -61,6 +61,13 @@ pub trait Consumer<B>: Send + Sync + 'static {
     /// its delivery. A source calls this when its keys move to another member, so that the new
     /// owner's data does not arrive before its own.
     async fn flush(&self) {}
+
+    /// Describes where batches end up, and the labels that they get on their way. Members with the
+    /// same description write the same series, so one of them can write for the others. The text may
+    /// contain secrets. `None` means that it is not known now, because a component is being replaced.
+    fn destination(&self) -> Option<String> {
+        Some(String::new())
+    }
 }
 
 /// A receiver of metrics: the value behind `forward_to` and `receiver`.
@@ -157,6 +164,11 @@ impl<B: Sync + 'static> Fanout<B> {
         for receiver in self.receivers.iter() {
             receiver.flush().await;
         }
+    }
+
+    /// Describes the destinations of all receivers; see [`Consumer::destination`].
+    pub fn destination(&self) -> Option<String> {
+        self.receivers.iter().map(|receiver| Some(format!("({})", receiver.destination()?))).collect()
     }
 
     /// True if one of the receivers joins lines; see [`Consumer::joins`].

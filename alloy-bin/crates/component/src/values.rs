@@ -84,6 +84,11 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
         }
     }
 
+    fn destination(&self) -> Option<String> {
+        let now = self.inside.borrow().clone();
+        now?.destination()
+    }
+
     async fn flush(&self) {
         let now = self.inside.borrow().clone();
         if let Some(consumer) = now {

@@ -111,4 +111,8 @@ impl Consumer<SampleBatch> for Receiver {
     async fn flush(&self) {
         self.now().next.flush().await;
     }
+
+    fn destination(&self) -> Option<String> {
+        self.now().next.destination()
+    }
 }

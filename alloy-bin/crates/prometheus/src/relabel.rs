@@ -146,6 +146,11 @@ impl Consumer<SampleBatch> for Receiver {
     async fn flush(&self) {
         self.now().next.flush().await;
     }
+
+    fn destination(&self) -> Option<String> {
+        let now = self.now();
+        Some(format!("{}{}", now.relabeler.rules(), now.next.destination()?))
+    }
 }
 
 #[cfg(test)]

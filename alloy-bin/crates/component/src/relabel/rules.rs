@@ -53,6 +53,13 @@ impl Rules {
     }
 }
 
+/// Writes each rule on a line of its own.
+impl fmt::Display for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.iter().try_for_each(|rule| writeln!(f, "{rule}"))
+    }
+}
+
 /// One rule.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Rule {
