@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """A cluster under a random schedule of overlapping faults loses and doubles only what docs/concepts/what-can-be-lost.md allows.
 
-The agents scrape targets that number their answers, read shared files with numbered lines, and receive a delta counter and traces in turn. Samples
-go to a real Prometheus with default settings. A seed takes about a minute. It fixes the schedule, but not the timing within the agents.
+The agents scrape targets that number their answers, read shared files with numbered lines, and receive a delta counter and traces in turn. The traces
+are sampled and counted. Samples go to a real Prometheus with default settings. A seed takes about a minute. It fixes the schedule, but not the timing
+within the agents.
 
   --seed 7              one schedule; a random one by default
   --seeds 1-30          many, side by side, with one line for each; also 3,7,12
@@ -25,7 +26,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from drill import allowed, checker, schedule
 from drill.checker import Difference
-from drill.evidence import BACKLOG_WAIT_S, TARGETS, Event, Evidence
+from drill.evidence import TARGETS, Event, Evidence
 from drill.faults import Faults
 from drill.members import LOGS, Member, make_network
 from drill.world import FILES, World, clock
@@ -33,8 +34,8 @@ from lib import OPTIONS, fail, main, members_agree, start, wait_until
 
 # The sources go on for this time after the last fault, to show that the cluster has recovered.
 AFTERMATH_S = 8
-# The longest wait for data that is still in a log.
-DELIVERY_S = BACKLOG_WAIT_S + 10
+# The longest wait for data at the end. After a restart of all members, files can wait for a minute for one that does not return.
+DELIVERY_S = 75
 
 
 def test() -> None:
@@ -78,14 +79,14 @@ def set_up(plan: schedule.Schedule) -> World:
 
 
 def wait_for_delivery(world: World) -> None:
-    """Waits until nothing is missing, and no log has old records that could arrive as duplicates."""
-    deadline = time.time() + DELIVERY_S
+    """Waits until no log has old records, and nothing is missing that could still come."""
     time.sleep(5)
-    while time.time() < deadline:
-        is_missing = any(not row and not difference.copies and difference.kind != "slot not scraped" for difference, row in judge(world))
-        if not is_missing and not any(member.total("alloy_wal_lag_seconds") > 5 for member in world.members if member.is_in_service):
-            return
-        time.sleep(2)
+    while (waited_s := time.time() - world.evidence.end) < DELIVERY_S:
+        if not any(member.total("alloy_wal_lag_seconds") > 5 for member in world.members if member.is_in_service):
+            missing = {difference.kind for difference, row in judge(world) if not row} & (allowed.LOST | allowed.SPANS_LOST | {"line lost"})
+            if not missing or (waited_s > 20 and "line lost" not in missing):
+                return
+        time.sleep(4)
 
 
 def judge(world: World) -> list[tuple[Difference, str | None]]:
@@ -102,7 +103,7 @@ def judge(world: World) -> list[tuple[Difference, str | None]]:
 def report(evidence: Evidence, verdicts: list[tuple[Difference, str | None]]) -> None:
     print(f"\nWhat happened (0 s is {clock(evidence.begin)} in the logs):")
     for event in sorted(evidence.events, key=lambda event: event.begin):
-        if event.kind != "absent":
+        if event.kind != "absent" and event.begin < evidence.end:
             print(f"{event.begin - evidence.begin:5.1f} to {event.end - evidence.begin:4.1f} s  {title(event)}")
     spans = sum(len(trace.spans) for trace in evidence.traces)
     print(f"\nServed: {len(evidence.answers)} scrapes, {len(evidence.lines)} lines, {spans} spans, {len(evidence.deltas)} deltas")
@@ -158,6 +159,8 @@ def run_one(seed: int, arguments: list[str]) -> bool:
     else:
         counts = [int(line.split()[1]) for line in lines if line.startswith("allowed: ")]
         outcome = f"OK, {sum(counts)} allowed differences" if outcome.startswith("OK") else outcome
+    if stalls := sum(line.endswith(" s  machine stalled") for line in lines):
+        outcome += f"; the machine stalled {stalls} times"
     print(f"seed {seed:3}  {time.time() - begin:3.0f} s  {outcome}", flush=True)
     return not ran.returncode
 

@@ -12,7 +12,7 @@ DETECTION_S = 5
 # A member that suddenly reaches no other waits so long before it takes over.
 ISOLATION_S = 15
 # Until the others have taken over from a member that runs but cannot do the work.
-TAKEOVER_S = 10
+TAKEOVER_S = {"full disk": 10, "targets unlisted": 15}
 # Until a backlog is delivered when nothing is in its way any more: the longest back-off of 5 s, and the requests.
 RECOVERY_S = 7
 # A member that starts again waits so long before it decides on the traces in its log.
@@ -21,15 +21,18 @@ RETURN_WAIT_S = 10
 FAILED = ("killed", "stalled", "cut off")
 AWAY = (*FAILED, "stopped", "absent")
 
-LOST = {"scrape lost", "delta lost"}
+LOST = {"scrape lost", "delta lost", "spans not counted"}
+COUNTED_TWICE = {"delta counted twice", "spans counted twice"}
 SPANS_LOST = {"span lost", "trace incomplete"}
 SLOTS_DOUBLED = {"slot scraped twice", "slot stored twice"}
 
 
 def last_second(difference: Difference, evidence: Evidence) -> bool:
     """The member got or delivered the data in the last second before it failed. A request can also wait in the network until it is back."""
-    if difference.kind == "delta lost":
-        return any(event.begin - 1 <= difference.at and difference.since <= event.begin + 0.2 for event in evidence.of(*FAILED))
+    if difference.kind in ("delta lost", "spans not counted"):
+        # Span metrics are in memory until the end of their interval.
+        before_s = 1 + INTERVAL_S * (difference.kind == "spans not counted")
+        return any(event.begin - before_s <= difference.at and difference.since <= event.begin + 0.2 for event in evidence.of(*FAILED))
     for event in evidence.of(*FAILED):
         moments = [copy.at for copy in difference.copies if copy.member in event.members]
         moments += [difference.at] if not difference.copies and difference.member in event.members else []
@@ -69,7 +72,7 @@ def takeover(difference: Difference, evidence: Evidence) -> bool:
     if difference.kind != "slot not scraped":
         members = {difference.member, *(copy.member for copy in difference.copies)}
         unable = [event for event in unable if members & set(event.members)]
-    return any(difference.copies or difference.at - max(difference.since, event.begin) <= TAKEOVER_S for event in unable)
+    return any(difference.copies or difference.at - max(difference.since, event.begin) <= TAKEOVER_S[event.kind] for event in unable)
 
 
 def volume_lost(difference: Difference, evidence: Evidence) -> bool:
@@ -97,7 +100,7 @@ def both_sides(difference: Difference, evidence: Evidence) -> bool:
     # A slot that both sides scrape is stored from one of them, unless their backlogs overtake each other.
     if difference.kind == "scrape lost" and not was_undelivered(difference, evidence, difference.at + 2):
         return False
-    return any(difference.at <= split.end + DETECTION_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
+    return any(min(difference.at, difference.since) <= split.end + DETECTION_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
 
 
 def decided_apart(difference: Difference, evidence: Evidence) -> bool:
@@ -127,9 +130,9 @@ ALLOWED: list[tuple[str, set[str], Callable[[Difference, Evidence], bool]]] = [
     ("the owner cannot do the work", {"slot not scraped", "scrape lost", "slot scraped twice"}, takeover),
     ("a volume is lost without a handover", LOST | SPANS_LOST, volume_lost),
     ("a member stays away longer than the backlog wait", LOST, away_too_long),
-    ("both sides of a split work", LOST | SLOTS_DOUBLED | {"line stored twice", "delta counted twice"}, both_sides),
+    ("both sides of a split work", LOST | SLOTS_DOUBLED | COUNTED_TWICE | {"line stored twice"}, both_sides),
     ("a trace is decided in two places", {"trace incomplete"}, decided_apart),
-    ("a client repeats a request", {"span stored twice", "delta counted twice"}, repeated_push),
+    ("a client repeats a request", COUNTED_TWICE | {"span stored twice"}, repeated_push),
     ("the machine has stalled", LOST | SLOTS_DOUBLED | {"slot not scraped", "false up = 0", "trace incomplete", "line stored twice"}, machine_stalled),
 ]
 
@@ -170,7 +173,7 @@ def is_split(evidence: Evidence, at: float) -> bool:
 
 def was_undelivered(difference: Difference, evidence: Evidence, at: float) -> bool:
     """Says whether the data had a reason to be still in a log at that time."""
-    due = difference.at + 1
+    due = difference.at + 1 + INTERVAL_S * (difference.kind == "spans not counted")
     if difference.kind in SPANS_LOST:
         due += DECISION_WAIT_S
         for event in evidence.of(*AWAY):

@@ -6,7 +6,7 @@ import math
 import statistics
 from collections.abc import Iterator
 
-from .evidence import DECISION_WAIT_S, INTERVAL_S, TARGETS, Answer, Arrival, Evidence, Push
+from .evidence import DECISION_WAIT_S, GROUP, INTERVAL_S, TARGETS, Answer, Arrival, Evidence, Push
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,7 +27,8 @@ class Difference:
 
 def differences(evidence: Evidence) -> list[Difference]:
     found = [difference for target in range(TARGETS) for difference in of_target(evidence, target)]
-    return sorted([*found, *of_lines(evidence), *of_traces(evidence), *of_deltas(evidence)], key=lambda difference: difference.at)
+    found += [*of_lines(evidence), *of_traces(evidence), *of_span_metrics(evidence), *of_deltas(evidence)]
+    return sorted(found, key=lambda difference: difference.at)
 
 
 def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
@@ -86,14 +87,32 @@ def of_traces(evidence: Evidence) -> Iterator[Difference]:
                 yield of_push(kind, f"trace {trace.number} span {place}", push, copies)
 
 
-def of_deltas(evidence: Evidence) -> Iterator[Difference]:
-    """At each point, the counter must increase by the point's delta. As in PromQL, a lower value means that it has begun at zero again."""
+def of_span_metrics(evidence: Evidence) -> Iterator[Difference]:
+    """The series of a group must increase by the number of its spans, however many members write them."""
+    for group in range(math.ceil(len(evidence.traces) / GROUP)):
+        pushes = [push for trace in evidence.traces[group * GROUP:(group + 1) * GROUP] for push in trace.spans]
+        counted = sum(increases_of(evidence.calls.get(group, [])).values())
+        if pushes and counted != len(pushes):
+            last = max(push.acknowledged for push in pushes)
+            whole = Push(pushes[0].at, "", last, any(push.was_repeated for push in pushes))
+            kind = "spans not counted" if counted < len(pushes) else "spans counted twice"
+            yield of_push(kind, f"group {group} has {len(pushes)} spans, its metric {counted:.0f}", whole, ())
+
+
+def increases_of(all_series: list[list[tuple[float, float]]]) -> dict[float, float]:
+    """Returns by how much counters increase at each time. As in PromQL, a lower value means that a counter has begun at zero again."""
     increases: dict[float, float] = collections.defaultdict(float)
-    for series in evidence.totals:
+    for series in all_series:
         before = 0.0
         for at, value in series:
             increases[at] += value - before if value >= before else value
             before = value
+    return increases
+
+
+def of_deltas(evidence: Evidence) -> Iterator[Difference]:
+    """At each point, the counter must increase by the point's delta."""
+    increases = increases_of(evidence.totals)
     since = -math.inf
     # A point whose sample is missing is still counted if the next sample includes it.
     waiting: list[tuple[Push, int]] = []

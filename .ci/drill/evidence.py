@@ -6,6 +6,8 @@ import math
 INTERVAL_S = 2
 TARGETS = 18
 DECISION_WAIT_S = 3
+# The spans of so many traces in a row are counted in one series of span metrics.
+GROUP = 5
 # The value of `--cluster.backlog-wait`. It is longer than any fault from which a member returns.
 BACKLOG_WAIT_S = 30
 
@@ -85,6 +87,8 @@ class Evidence:
     stored_spans: dict[tuple[int, int], list[Arrival]] = dataclasses.field(default_factory=dict)
     # The series of the delta counter.
     totals: list[list[tuple[float, float]]] = dataclasses.field(default_factory=list)
+    # The series of span metrics, by the group of traces that they count.
+    calls: dict[int, list[list[tuple[float, float]]]] = dataclasses.field(default_factory=dict)
 
     def of(self, *kinds: str) -> list[Event]:
         return [event for event in self.events if event.kind in kinds]

@@ -32,7 +32,13 @@ loki.write "store" {{ endpoint {{ url = "{world}/lines"; max_backoff_period = "2
 
 otelcol.receiver.otlp "all" {{
   http {{ endpoint = "0.0.0.0:{OTLP_PORT}" }}
-  output {{ traces = [otelcol.processor.tail_sampling.errors.input]; metrics = [otelcol.exporter.prometheus.store.input] }}
+  output {{
+    traces = [otelcol.processor.tail_sampling.errors.input, otelcol.connector.spanmetrics.all.input]; metrics = [otelcol.exporter.prometheus.store.input]
+  }}
+}}
+otelcol.connector.spanmetrics "all" {{
+  metrics_flush_interval = "{INTERVAL_S}s"; exclude_dimensions = ["span.name", "status.code"]; dimension {{ name = "group" }}; clustering {{ enabled = true }}
+  histogram {{ disable = true; explicit {{ }} }}; output {{ metrics = [otelcol.exporter.prometheus.store.input] }}
 }}
 otelcol.exporter.prometheus "store" {{ forward_to = [prometheus.remote_write.store.receiver] }}
 otelcol.processor.tail_sampling "errors" {{

@@ -25,7 +25,7 @@ KINDS = {
     "full disk": (2, 8, 18),
     "cut off": (2, 5, 20),
     "split": (2, 5, 20),
-    "targets unlisted": (1, 8, 20),
+    "targets unlisted": (1, 16, 24),
     "reload": (1, 0, 4),
     "reload with a new label": (2, 0, 8),
     "rotate the files": (2, 0, 0),

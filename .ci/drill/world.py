@@ -12,7 +12,7 @@ from lib import FOLDER, Prometheus, otlp, run
 from lib.received import fields, text, unsnap
 from lib.servers import Quiet, serve
 
-from .evidence import TARGETS, Answer, Arrival, Event, Evidence, Push, Trace
+from .evidence import GROUP, TARGETS, Answer, Arrival, Event, Evidence, Push, Trace
 from .members import ADDRESSES, LOGS, OTLP_PORT, SHARED, WORLD, WORLD_PORT, Member
 
 FILES = 8
@@ -61,8 +61,15 @@ class World:
             self.note_delay(begin)
 
     def note_delay(self, begin: float) -> None:
-        if time.time() - begin > STALL_S:
-            self.evidence.events.append(Event("machine stalled", (), begin, time.time()))
+        end = time.time()
+        if end - begin <= STALL_S:
+            return
+        with self.lock:
+            stalls = self.evidence.of("machine stalled")
+            if stalls and begin <= stalls[-1].end:
+                stalls[-1].begin, stalls[-1].end = min(begin, stalls[-1].begin), end
+            else:
+                self.evidence.events.append(Event("machine stalled", (), begin, end))
 
     def is_now(self, kind: str, member: str) -> bool:
         return any(event.covers(time.time()) and (not event.members or member in event.members) for event in self.evidence.of(kind))
@@ -101,7 +108,7 @@ class World:
             trace.spans.append(Push(time.time()))
             self.push(trace.spans[place], "traces", {
                 "traceId": f"{(number + 1) * 0x9E3779B97F4A7C15F39CC0605CEDC835 % 2**128:032x}", "spanId": f"{place + 1:016x}", "name": f"{number} {place}",
-                "status": {"code": 2 if place == trace.error else 0},
+                "status": {"code": 2 if place == trace.error else 0}, "attributes": otlp.attributes({"group": str(number // GROUP)}),
             })
             time.sleep(0.5)
 
@@ -180,6 +187,9 @@ class World:
         self.evidence.samples = {int(value): at for series in self.series("answer").values() for at, value in series}
         self.evidence.ups = {int(dict(labels)["target"]): series for labels, series in self.series("up").items()}
         self.evidence.totals = list(self.series("orders_total").values())
+        self.evidence.calls = {}
+        for labels, series in self.series("traces_span_metrics_calls_total").items():
+            self.evidence.calls.setdefault(int(dict(labels)["group"]), []).append(series)
 
     def series(self, name: str) -> dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]:
         return {tuple(row["metric"].items()): [(at, float(value)) for at, value in row["values"]] for row in self.prometheus.query(f"{name}[1h]")}
