@@ -1,11 +1,18 @@
 //! Passes data to the members that own it, and waits until they have taken it.
 //!
 //! ```text
-//! request: 0, id (8 bytes), content        answer: 1 taken, 2 refused or 3 unknown, id, reason
+//! request: 4, id (8 bytes), deadline (8), content    answer: 1 taken, id, reply
+//!          0, id, content (before version 3)                 2 refused, id, reason
+//!                                                            3 unknown, id
+//!                                                            5 expired, id, time (8)
 //! ```
 //!
 //! Requests use the encrypted links between the members. A link can lose a message, so a request is sent again until
 //! there is an answer or the member is gone. The recipient remembers the IDs of requests, and takes none twice.
+//!
+//! A member that counts as gone may only be stalled or cut off, and find the request later, when the sender has given
+//! the data to another member. So a request has a deadline, and the sender does not give up before it. The deadline is
+//! a time on the recipient's clock, which the sender knows from the answer "expired".
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -14,8 +21,8 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::{Incoming, NodeName, View};
 use async_trait::async_trait;
-use bytes::{BufMut, Bytes, BytesMut};
-use tokio::sync::oneshot;
+use bytes::{Buf, Bytes};
+use tokio::sync::mpsc;
 
 use super::service::Ownership;
 use alloy_formats::telemetry::random;
@@ -37,17 +44,35 @@ const WORKING_BYTES_MAX: usize = 128 << 20;
 const REMEMBERED_MAX: usize = 16_384;
 /// The time for which a member without the component is left out.
 const LEFT_OUT: Duration = Duration::from_secs(30);
+/// The time in which a request must reach its recipient. It doubles from the first value to the last while the request
+/// expires on its way, as on a slow link.
+const VALIDITY: std::ops::Range<Duration> = Duration::from_secs(1)..Duration::from_secs(16);
+/// The time for which a reading of another member's clock is used.
+const CLOCK_AGE_MAX: Duration = Duration::from_secs(60);
+/// The largest drift between two clocks in that time: each is adjusted by at most 500 ppm.
+const CLOCK_DRIFT_MAX: Duration = Duration::from_millis(60);
+/// The number of answers that wait for the sender of a request. If one is dropped, the next repetition brings it again.
+const ANSWERS_MAX: usize = 8;
+/// The first version of the protocol in which requests have deadlines.
+const DEADLINES_SINCE_VERSION: u8 = 3;
 
-const REQUEST: u8 = 0;
+const REQUEST_WITHOUT_DEADLINE: u8 = 0;
 const TAKEN: u8 = 1;
 const REFUSED: u8 = 2;
 const UNKNOWN: u8 = 3;
+const REQUEST: u8 = 4;
+const EXPIRED: u8 = 5;
 
 /// Takes data that another member has sent.
 #[async_trait]
 pub trait Recipient: Send + Sync + 'static {
     /// Takes the data into custody, or returns the reason why not.
     async fn receive(&self, content: Bytes) -> Result<(), String>;
+
+    /// Does the same, and returns a reply of a few bytes for [`Relay::ask`].
+    async fn receive_and_reply(&self, content: Bytes) -> Result<Bytes, String> {
+        self.receive(content).await.map(|()| Bytes::new())
+    }
 }
 
 /// The reason why a member has not taken a request.
@@ -59,7 +84,8 @@ pub enum Undelivered {
     /// The member has no such component. It is left out for a while.
     #[error("the member has no such component")]
     Unknown,
-    /// The member has left the cluster, or has died. It may have taken the request before.
+    /// The member has left the cluster, or has died. It may have taken the request before, but will not begin to take it
+    /// later.
     #[error("the member is gone")]
     Gone,
 }
@@ -69,17 +95,33 @@ pub(super) struct Core {
     channel: String,
     recipient: Weak<dyn Recipient>,
     next: AtomicU64,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<(), Undelivered>>>>,
+    waiting: Mutex<HashMap<u64, mpsc::Sender<Answer>>>,
+    clock: Clock,
+    /// The clocks of other members. Each is behind by the time that its reading took to get here.
+    clocks: Mutex<HashMap<NodeName, Clock>>,
     /// Members without the component, and the time until which they are left out.
     left_out: Mutex<HashMap<NodeName, Instant>>,
     seen: Mutex<Seen>,
     working_bytes: AtomicUsize,
 }
 
-/// The requests that were taken or are being taken.
+/// A reading of a clock in milliseconds, and the moment of the reading.
+#[derive(Clone, Copy)]
+struct Clock {
+    reading_ms: u64,
+    read_at: Instant,
+}
+
+/// The answer to one copy of a request.
+enum Answer {
+    Final(Result<Bytes, Undelivered>),
+    Expired,
+}
+
+/// The latest requests, with their answers. A request without an answer is being taken.
 #[derive(Default)]
 struct Seen {
-    ids: HashMap<(NodeName, u64), bool>,
+    answers: HashMap<(NodeName, u64), Option<Bytes>>,
     order: VecDeque<(NodeName, u64)>,
 }
 
@@ -99,6 +141,11 @@ pub struct Route {
 }
 
 impl Ownership {
+    /// True if the agent runs with `--cluster.enabled`, even if it is the only member.
+    pub fn has_cluster(&self) -> bool {
+        self.network().is_some()
+    }
+
     /// Creates the relay of a component. Other members' data goes to `recipient` as long as it exists.
     pub fn relay(&self, component: &str, recipient: Weak<dyn Recipient>) -> Relay {
         let core = Arc::new(Core {
@@ -107,6 +154,9 @@ impl Ownership {
             // A restarted member must not use the IDs that it has used before.
             next: AtomicU64::new(random()),
             waiting: Mutex::default(),
+            // The clock starts at a random time, so deadlines for an earlier process mean nothing here.
+            clock: Clock { reading_ms: random() >> 2, read_at: Instant::now() },
+            clocks: Mutex::default(),
             left_out: Mutex::default(),
             seen: Mutex::default(),
             working_bytes: AtomicUsize::new(0),
@@ -117,64 +167,90 @@ impl Ownership {
 
     /// Handles a request or an answer of another member.
     pub(super) fn deliver_relayed(&self, component: &str, message: &Incoming) {
-        let payload = &message.payload;
-        let Some((kind, id)) = payload.first().zip(payload.get(1..9)) else { return };
-        let id = u64::from_le_bytes(id.try_into().expect("eight bytes"));
+        let mut content = message.payload.clone();
+        let (Ok(kind), Ok(id)) = (content.try_get_u8(), content.try_get_u64_le()) else { return };
         let core = self.relays().get(component).cloned();
-        let content = payload.slice(9..);
-        if *kind == REQUEST {
-            return self.take(core, message, id, content);
+        let answer = match kind {
+            REQUEST_WITHOUT_DEADLINE => return self.take(core, message, id, None, content),
+            REQUEST => {
+                let Ok(deadline_ms) = content.try_get_u64_le() else { return };
+                return self.take(core, message, id, Some(deadline_ms), content);
+            }
+            EXPIRED => {
+                let (Some(core), Ok(reading_ms)) = (&core, content.try_get_u64_le()) else { return };
+                let mut clocks = lock(&core.clocks);
+                clocks.retain(|_, clock| clock.read_at.elapsed() < CLOCK_AGE_MAX);
+                clocks.insert(message.from.clone(), Clock { reading_ms, read_at: Instant::now() });
+                Answer::Expired
+            }
+            TAKEN => Answer::Final(Ok(content)),
+            UNKNOWN => Answer::Final(Err(Undelivered::Unknown)),
+            _ => Answer::Final(Err(Undelivered::Refused(String::from_utf8_lossy(&content).into_owned()))),
+        };
+        if let Some(waiting) = core.and_then(|core| lock(&core.waiting).get(&id).cloned()) {
+            // The sender may no longer be waiting.
+            let _ = waiting.try_send(answer);
         }
-        let Some(waiting) = core.and_then(|core| lock(&core.waiting).remove(&id)) else { return };
-        // The sender may no longer be waiting.
-        let _ = waiting.send(match *kind {
-            TAKEN => Ok(()),
-            UNKNOWN => Err(Undelivered::Unknown),
-            _ => Err(Undelivered::Refused(String::from_utf8_lossy(&content).into_owned())),
-        });
     }
 
-    fn take(&self, core: Option<Arc<Core>>, message: &Incoming, id: u64, content: Bytes) {
+    fn take(
+        &self,
+        core: Option<Arc<Core>>,
+        message: &Incoming,
+        id: u64,
+        deadline_ms: Option<u64>,
+        content: Bytes,
+    ) {
         let (to, channel) = (message.from.clone(), message.channel.clone());
         let Some((core, recipient)) = core.and_then(|core| Some((core.clone(), core.recipient.upgrade()?)))
         else {
-            return self.answer(&to, &channel, UNKNOWN, id, "");
+            return self.answer(&to, &channel, encode(UNKNOWN, id, &[]));
         };
         let request = (to.clone(), id);
-        match lock(&core.seen).ids.get(&request) {
-            Some(true) => return self.answer(&to, &channel, TAKEN, id, ""),
+        match lock(&core.seen).answers.get(&request) {
+            Some(Some(answer)) => return self.answer(&to, &channel, answer.clone()),
             // The answer follows when the request is taken.
-            Some(false) => return,
+            Some(None) => return,
             None => {}
         }
-        let bytes = content.len();
-        if core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > WORKING_BYTES_MAX {
-            core.working_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            return self.answer(
-                &to,
-                &channel,
-                REFUSED,
-                id,
-                "too many requests of other members are under way",
-            );
+        let now_ms = core.clock.after(Duration::ZERO);
+        let valid = now_ms..=core.clock.after(2 * VALIDITY.end);
+        if deadline_ms.is_some_and(|deadline_ms| !valid.contains(&deadline_ms)) {
+            return self.answer(&to, &channel, encode(EXPIRED, id, &now_ms.to_le_bytes()));
         }
         lock(&core.seen).begin(request.clone());
+        let bytes = content.len();
+        let has_room = core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORKING_BYTES_MAX;
         let ownership = self.clone();
         tokio::spawn(async move {
-            let result = recipient.receive(content).await;
+            let result = match has_room {
+                true => recipient.receive_and_reply(content).await,
+                false => Err("too many requests of other members are under way".to_owned()),
+            };
             core.working_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            lock(&core.seen).end(&request, result.is_ok());
-            match result {
-                Ok(()) => ownership.answer(&to, &channel, TAKEN, id, ""),
-                Err(reason) => ownership.answer(&to, &channel, REFUSED, id, &reason),
+            let answer = match result {
+                Ok(reply) => encode(TAKEN, id, &reply),
+                Err(reason) => encode(REFUSED, id, reason.as_bytes()),
+            };
+            // A refusal is final, too: the sender gives the data to another member, while a copy may be on its way.
+            if let Some(known) = lock(&core.seen).answers.get_mut(&request) {
+                *known = Some(answer.clone());
             }
+            ownership.answer(&to, &channel, answer);
         });
     }
 
-    fn answer(&self, to: &NodeName, channel: &str, kind: u8, id: u64, reason: &str) {
+    fn answer(&self, to: &NodeName, channel: &str, answer: Bytes) {
         if let Some(peers) = self.network() {
-            peers.cluster.send(to, channel, encode(kind, id, reason.as_bytes()));
+            peers.cluster.send(to, channel, answer);
         }
+    }
+}
+
+impl Clock {
+    /// Returns what the clock will show after this time.
+    fn after(&self, time: Duration) -> u64 {
+        self.reading_ms.saturating_add((self.read_at.elapsed() + time).as_millis() as u64)
     }
 }
 
@@ -183,19 +259,10 @@ impl Seen {
         if self.order.len() >= REMEMBERED_MAX
             && let Some(oldest) = self.order.pop_front()
         {
-            self.ids.remove(&oldest);
+            self.answers.remove(&oldest);
         }
         self.order.push_back(request.clone());
-        self.ids.insert(request, false);
-    }
-
-    fn end(&mut self, request: &(NodeName, u64), is_taken: bool) {
-        if !is_taken {
-            // It may come again under the same ID. Its place in the order is forgotten later.
-            self.ids.remove(request);
-        } else if let Some(state) = self.ids.get_mut(request) {
-            *state = true;
-        }
+        self.answers.insert(request, None);
     }
 }
 
@@ -215,30 +282,67 @@ impl Relay {
     /// Sends data to a member, and waits until it has taken it. The content has at most
     /// [`REQUEST_BYTES_MAX`] bytes.
     pub async fn send(&self, to: &str, content: &[u8]) -> Result<(), Undelivered> {
+        self.ask(to, content).await.map(drop)
+    }
+
+    /// Does the same as [`Relay::send`], and returns the result of [`Recipient::receive_and_reply`].
+    pub async fn ask(&self, to: &str, content: &[u8]) -> Result<Bytes, Undelivered> {
         let Some(peers) = self.ownership.network() else { return Err(Undelivered::Gone) };
         let to = NodeName::from(to);
         let kib = content.len().div_ceil(1 << 10).min(SENT_KIB_MAX) as u32;
         let _room = self.ownership.relayed().acquire_many(kib).await.expect("never closed");
         let id = self.core.next.fetch_add(1, Ordering::Relaxed);
-        let request = encode(REQUEST, id, content);
-        let (answer, mut answered) = oneshot::channel();
+        let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
         lock(&self.core.waiting).insert(id, answer);
         let _forget = Forget(&self.core, id);
+        let mut validity = VALIDITY.start;
+        // The time until which the member may take a copy that was sent.
+        let mut expiry = None;
         loop {
-            if self.ownership.membership().view().index_of(&to).is_none() {
+            let view = self.ownership.membership().view();
+            let answer = if view.index_of(&to).is_some() {
+                let request = if !view.understands(&to, DEADLINES_SINCE_VERSION) {
+                    encode(REQUEST_WITHOUT_DEADLINE, id, content)
+                } else if let Some(clock) = self.clock_of(&to) {
+                    let request = encode_request(id, clock.after(validity), content);
+                    expiry = Some(Instant::now() + validity + CLOCK_DRIFT_MAX);
+                    request
+                } else {
+                    // This request has expired, so the answer tells the time.
+                    encode_request(id, 0, &[])
+                };
+                peers.cluster.send(&to, &self.core.channel, request);
+                tokio::select! {
+                    biased;
+                    answer = answers.recv() => answer,
+                    () = tokio::time::sleep(REPEAT_INTERVAL) => None,
+                    () = self.is_gone(&to) => None,
+                }
+            } else if let Some(expiry) = expiry.filter(|expiry| *expiry > Instant::now()) {
+                tokio::time::timeout_at(expiry.into(), answers.recv()).await.unwrap_or_default()
+            } else {
                 return Err(Undelivered::Gone);
-            }
-            peers.cluster.send(&to, &self.core.channel, request.clone());
-            let answer = tokio::select! {
-                answer = &mut answered => answer.unwrap_or(Err(Undelivered::Gone)),
-                () = tokio::time::sleep(REPEAT_INTERVAL) => continue,
-                () = self.is_gone(&to) => Err(Undelivered::Gone),
             };
-            if matches!(answer, Err(Undelivered::Unknown)) {
-                lock(&self.core.left_out).insert(to, Instant::now() + LEFT_OUT);
+            match answer {
+                Some(Answer::Final(result)) => {
+                    if result == Err(Undelivered::Unknown) {
+                        lock(&self.core.left_out).insert(to, Instant::now() + LEFT_OUT);
+                    }
+                    return result;
+                }
+                Some(Answer::Expired) if expiry.is_some() => validity = (2 * validity).min(VALIDITY.end),
+                Some(Answer::Expired) | None => {}
             }
-            return answer;
         }
+    }
+
+    /// Waits until the view has another number than `epoch`.
+    pub async fn changed(&self, epoch: u64) {
+        self.ownership.membership().changed(epoch).await;
+    }
+
+    fn clock_of(&self, member: &NodeName) -> Option<Clock> {
+        lock(&self.core.clocks).get(member).copied().filter(|clock| clock.read_at.elapsed() < CLOCK_AGE_MAX)
     }
 
     /// Waits until the member is no longer in the view.
@@ -284,14 +388,31 @@ impl Route {
     pub fn name(&self, index: usize) -> &str {
         self.view.members()[index].node.name.as_str()
     }
+
+    /// Returns the names and incarnations of the other members.
+    pub fn others(&self) -> impl Iterator<Item = (&str, u64)> {
+        let others = self.view.members().iter().enumerate().filter(|(index, _)| Some(*index) != self.me);
+        others.map(|(_, member)| (member.node.name.as_str(), member.node.incarnation))
+    }
+
+    /// True if the member speaks this version of the protocol.
+    pub fn understands(&self, member: &str, version: u8) -> bool {
+        self.view.understands(&NodeName::from(member), version)
+    }
+
+    /// Returns the route in which exactly those active members own keys whose names are accepted.
+    pub fn among(mut self, accepts: impl Fn(&str) -> bool) -> Route {
+        self.left_out = (0..self.view.members().len()).filter(|index| !accepts(self.name(*index))).collect();
+        self
+    }
 }
 
 fn encode(kind: u8, id: u64, content: &[u8]) -> Bytes {
-    let mut message = BytesMut::with_capacity(9 + content.len());
-    message.put_u8(kind);
-    message.put_u64_le(id);
-    message.put_slice(content);
-    message.freeze()
+    [&[kind][..], &id.to_le_bytes(), content].concat().into()
+}
+
+fn encode_request(id: u64, deadline_ms: u64, content: &[u8]) -> Bytes {
+    [&[REQUEST][..], &id.to_le_bytes(), &deadline_ms.to_le_bytes(), content].concat().into()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -91,3 +91,45 @@ async fn a_member_without_the_component_or_that_is_gone_gets_nothing() {
     assert_eq!(waiting.await.unwrap(), Err(Undelivered::Gone));
     stop.cancel();
 }
+
+#[tokio::test]
+async fn a_stalled_member_does_not_take_a_request_that_its_sender_has_given_up() {
+    let stop = CancellationToken::new();
+    let inbox = Arc::new(Inbox::default());
+    let one = clustered("one", flags(), &stop).await;
+    let _two = clustered("two", joining(&one), &stop).await;
+    let relay = one.relay("component", Arc::downgrade(&inbox) as _);
+    // The third member has a thread of its own, which stands still between two signals.
+    let (stall, stalls) = tokio::sync::oneshot::channel::<()>();
+    let (stalled, is_stalled) = tokio::sync::oneshot::channel::<()>();
+    let (resume, resumes) = std::sync::mpsc::channel::<()>();
+    let (flags, its_stop, its_inbox) = (joining(&one), stop.clone(), inbox.clone());
+    let thread = std::thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let three = clustered("three", flags, &its_stop).await;
+            let _relay = three.relay("component", Arc::downgrade(&its_inbox) as _);
+            let _ = stalls.await;
+            let _ = stalled.send(());
+            let _ = resumes.recv();
+            its_stop.cancelled().await;
+        });
+    });
+    let send_until_taken = async |content: &[u8]| {
+        while relay.send("three", content).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let test = async {
+        send_until_taken(b"before").await;
+        stall.send(()).unwrap();
+        is_stalled.await.unwrap();
+        assert_eq!(relay.send("three", b"given up").await, Err(Undelivered::Gone));
+        resume.send(()).unwrap();
+        send_until_taken(b"after").await;
+    };
+    tokio::time::timeout(Duration::from_secs(60), test).await.expect("the member comes back");
+    assert_eq!(*inbox.taken.lock().unwrap(), ["before", "after"]);
+    stop.cancel();
+    thread.join().unwrap();
+}
