@@ -1,10 +1,13 @@
-//! Splits a message with spans or log records by a key, such as the ID of the trace.
+//! Splits a message by a key, such as the ID of the trace.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use twox_hash::XxHash3_64;
+
 use super::attributes::Attributes;
 use super::value::{all, last};
+use super::{Resource, count_otlp_items};
 use alloy_formats::protobuf::{delimited, put_message};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields, WholeField};
@@ -80,6 +83,43 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
         (key, OtlpBatch { body: part.out.into(), items: part.count, ..batch.clone() })
     };
     parts.into_iter().map(finish).collect()
+}
+
+/// Splits a message with metrics into one for each key of its resources. Items that consumers of a part drop are
+/// reported to the sender of the message.
+pub fn group_otlp_metrics<K: Eq + Hash>(
+    batch: &OtlpBatch,
+    key: impl Fn(&Resource<'_>) -> K,
+) -> Vec<(K, OtlpBatch)> {
+    let mut groups: HashMap<K, Vec<&[u8]>> = HashMap::new();
+    for WholeField { number, whole, value } in Fields::whole(&batch.body).flatten() {
+        if let (1, Field::Bytes(resource)) = (number, value) {
+            groups.entry(key(&Resource::of(resource))).or_default().push(whole);
+        }
+    }
+    if groups.len() == 1 {
+        return groups.into_keys().map(|key| (key, batch.clone())).collect();
+    }
+    let mut parts = Vec::with_capacity(groups.len());
+    for (key, resources) in groups {
+        let body = resources.concat();
+        let items = count_otlp_items(Signal::Metrics, &body);
+        parts.push((key, OtlpBatch { body: body.into(), items, ..batch.clone() }));
+    }
+    parts
+}
+
+/// Returns a hash of each span, in the order in which [`group_otlp`] asks for their keys. A span without an ID has
+/// none, because it cannot be told from another span with the same content.
+pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
+    let mut hashes = Vec::with_capacity(batch.items as usize);
+    for scope in all(&batch.body, 1).flat_map(|resource| all(resource, 2)) {
+        for span in all(scope, 2) {
+            let has_id = all(span, 2).next().is_some_and(|id| id.iter().any(|byte| *byte != 0));
+            hashes.push(has_id.then(|| XxHash3_64::oneshot(span)));
+        }
+    }
+    hashes
 }
 
 fn attributes_of(resource: &[u8]) -> Attributes<'_> {

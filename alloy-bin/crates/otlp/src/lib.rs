@@ -55,7 +55,7 @@ pub use build::{
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
 pub use from_loki::loki_to_otlp;
 pub use from_prometheus::prometheus_to_otlp;
-pub use group::group_otlp;
+pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};
 pub use item::OtlpItem;
 pub use jaeger::{
     JaegerError, ThriftProtocol, jaeger_packet_to_otlp, jaeger_protobuf_to_otlp, jaeger_thrift_to_otlp,
@@ -65,7 +65,7 @@ pub use loki::otlp_to_loki;
 pub use packing::{PackedRequest, Packing, join_packed, packed_plain_bytes, split_packed};
 pub use part::{count_otlp_items, first_resource, join_otlp, otlp_part};
 pub use print::{print_otlp, print_start_of_otlp};
-pub use prometheus::{Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated};
+pub use prometheus::{Additions, Deltas, PrometheusOptions, Resource, ResourcePoints, Translated, Writer};
 pub use records::{FullRecord, RecordGroup, new_otlp_records};
 pub use reply::{export_response, rejected_by_response, retry_delay, status};
 pub use to_json::otlp_to_json;

@@ -6,6 +6,7 @@
 //! | `prometheus/layout.rs` | the same for points that have the same attributes as the one before |
 //! | `prometheus/names.rs` | names of metrics, labels and units |
 //! | `prometheus/exponential.rs` | exponential histograms -> native histograms |
+//! | `prometheus/exemplars.rs` | exemplars of points |
 //! | `prometheus/deltas.rs` | deltas -> totals |
 //! | `prometheus/outline.rs` | only the points, and whether their series are those of the last message |
 //!
@@ -13,6 +14,7 @@
 //! in the OpenTelemetry specification.
 
 mod deltas;
+mod exemplars;
 mod exponential;
 mod layout;
 mod names;
@@ -23,18 +25,18 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Instant;
 
 use self::deltas::{Explicit, Total};
+use self::exemplars::exemplars;
 use self::exponential::{Buckets, Exponential};
 use self::layout::{BoundTexts, Layout};
 use self::names::{Kind, metric_name, unit_name};
-use self::series::{Base, Label, labels};
+use self::series::{Label, labels};
 use super::value::{all, attributes, fields, last, text};
-use alloy_formats::hex;
 use alloy_formats::telemetry::{
-    Exemplar, Extras, Labels, Metadata, MetricType, NativeHistogram, STALE_NAN, SampleBatch,
+    Exemplar, Extras, Metadata, MetricType, NativeHistogram, STALE_NAN, SampleBatch,
 };
-use alloy_formats::wire::{Field, packed_varints, unzigzag};
+use alloy_formats::wire::{Field, unzigzag};
 
-pub use self::deltas::{Additions, Deltas};
+pub use self::deltas::{Additions, Deltas, Writer};
 pub(super) use self::names::label_name;
 pub use self::outline::ResourcePoints;
 pub use self::series::Resource;
@@ -73,8 +75,6 @@ pub struct Translated {
 /// The limit for the labels and names of all series of one resource. Without it, a point with many
 /// buckets and large attributes could take any amount of memory.
 const BYTES_MAX: usize = 128 << 20;
-/// The limit for an exemplar's label names and values together, as in OpenMetrics.
-const EXEMPLAR_CHARACTERS_MAX: usize = 128;
 const DELTA: u64 = 1;
 const CUMULATIVE: u64 = 2;
 /// The flag of a point that has no value and marks the end of its series.
@@ -83,10 +83,21 @@ const NO_RECORDED_VALUE: u64 = 1;
 impl Resource<'_> {
     /// Translates all metrics of the resource. `deltas` holds the totals so far.
     pub fn translate(&self, options: PrometheusOptions, deltas: &Deltas, now: Instant) -> Translated {
+        self.translate_as(Writer::Single, options, deltas, now)
+    }
+
+    /// Does the same as [`Resource::translate`] for a writer that may share the series with others.
+    pub fn translate_as(
+        &self,
+        writer: Writer,
+        options: PrometheusOptions,
+        deltas: &Deltas,
+        now: Instant,
+    ) -> Translated {
         let samples = SampleBatch::new(self.lane);
         let out = Translated { samples, ..Translated::default() };
         let bounds = BoundTexts::default();
-        let mut translation = Translation { deltas, now, out, bytes: 0, latest_ms: 0, bounds };
+        let mut translation = Translation { writer, deltas, now, out, bytes: 0, latest_ms: 0, bounds };
         let mut latest_ms = 0;
         for scope_metrics in all(self.metrics, 2) {
             let scope = last(scope_metrics, 1);
@@ -117,6 +128,7 @@ impl Resource<'_> {
 }
 
 struct Translation<'a> {
+    writer: Writer,
     deltas: &'a Deltas,
     now: Instant,
     out: Translated,
@@ -141,6 +153,7 @@ struct Metric<'m> {
 struct Point<'p> {
     bytes: &'p [u8],
     labels: &'p [Label<'p>],
+    start_ns: u64,
     time_ns: u64,
     /// The value of a gauge or a sum.
     value: Option<f64>,
@@ -219,9 +232,11 @@ impl Translation<'_> {
             _ => (7, 5, 8),
         };
         let (mut time_ns, mut value, mut is_stale, mut has_exemplars) = (0, None, false, false);
+        let mut start_ns = 0;
         layout.begin();
         for (number, field) in fields(bytes) {
             match field {
+                Field::Fixed64(time) if number == 2 => start_ns = time,
                 Field::Fixed64(time) if number == 3 => time_ns = time,
                 Field::Fixed64(bits) if number == 4 => value = Some(f64::from_bits(bits)),
                 Field::Fixed64(bits) if number == 6 => value = Some(bits as i64 as f64),
@@ -237,7 +252,7 @@ impl Translation<'_> {
         has_exemplars &= !is_stale && (metric.kind == Kind::Counter || matches!(metric.data, 9 | 10));
         let exemplars = if has_exemplars { exemplars(bytes, exemplars_at) } else { Vec::new() };
         let labels = layout.labels();
-        let point = Point { bytes, labels: &labels, time_ns, value, is_stale, exemplars };
+        let point = Point { bytes, labels: &labels, start_ns, time_ns, value, is_stale, exemplars };
         match metric.data {
             9 => self.explicit(metric, point)?,
             10 => self.exponential(metric, point)?,
@@ -260,7 +275,7 @@ impl Translation<'_> {
         Ok(())
     }
 
-    fn explicit(&mut self, metric: &Metric<'_>, mut point: Point<'_>) -> Result<(), &'static str> {
+    fn explicit(&mut self, metric: &Metric<'_>, point: Point<'_>) -> Result<(), &'static str> {
         let mut histogram = Explicit::default();
         for (number, field) in fields(point.bytes) {
             match (number, field) {
@@ -286,6 +301,11 @@ impl Translation<'_> {
         {
             histogram = total;
         }
+        self.push_explicit(metric, point, &histogram);
+        Ok(())
+    }
+
+    fn push_explicit(&mut self, metric: &Metric<'_>, mut point: Point<'_>, histogram: &Explicit) {
         let value = |value: f64| if point.is_stale { STALE_NAN } else { value };
         let [sum, count, bucket] = &metric.parts;
         if let Some(total) = histogram.sum {
@@ -304,7 +324,6 @@ impl Translation<'_> {
         self.bounds = texts;
         self.push(&point, bucket, Some(("le", "+Inf")), value(histogram.count as f64));
         self.add(exemplars, None);
-        Ok(())
     }
 
     fn exponential(&mut self, metric: &Metric<'_>, point: Point<'_>) -> Result<(), &'static str> {
@@ -315,7 +334,9 @@ impl Translation<'_> {
                 (5, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
                 (6, Field::Varint(scale)) => histogram.scale = unzigzag(scale),
                 (7, Field::Fixed64(count)) => histogram.zero_count = count,
-                (8 | 9, Field::Bytes(inside)) => histogram.buckets[(number - 8) as usize] = buckets(inside),
+                (8 | 9, Field::Bytes(inside)) => {
+                    histogram.buckets[(number - 8) as usize] = Buckets::read(inside)
+                }
                 (14, Field::Fixed64(bits)) => histogram.zero_threshold = f64::from_bits(bits),
                 _ => {}
             }
@@ -381,7 +402,29 @@ impl Translation<'_> {
             Deltas::end(additions, key);
             return Ok(None);
         }
-        self.deltas.add(additions, (key, point.time_ns), delta(), self.now).map(|total| Some(total.clone()))
+        let starts_at_zero = self.deltas.restart(additions, key, point.start_ns..point.time_ns, self.writer);
+        let total = self.deltas.add(additions, (key, point.time_ns), delta(), self.now)?.clone();
+        if starts_at_zero {
+            self.push_zero(metric, point, &total);
+        }
+        Ok(Some(total))
+    }
+
+    /// Adds samples with the value zero, one millisecond before the point. Readers then see a counter reset, whatever
+    /// another writer has left in the series.
+    fn push_zero(&mut self, metric: &Metric<'_>, point: &Point<'_>, total: &Total) {
+        let point =
+            Point { time_ns: point.time_ns.saturating_sub(1_000_000), exemplars: Vec::new(), ..*point };
+        match total.zero() {
+            Total::Sum(zero) => self.push(&point, metric.family, None, zero),
+            Total::Explicit(zero) => self.push_explicit(metric, point, &zero),
+            Total::Exponential(zero) => {
+                if let Ok(native) = zero.native() {
+                    self.push(&point, metric.family, None, native.sum);
+                    self.add(Vec::new(), Some(native));
+                }
+            }
+        }
     }
 
     /// Reserves memory for this number of series with these labels, or returns an error if the
@@ -401,7 +444,7 @@ impl Translation<'_> {
     fn info(&mut self, name: &str, help: &str, labels: &[Label<'_>]) {
         let time_ns = self.latest_ms as u64 * 1_000_000;
         let (value, is_stale, exemplars) = (None, false, Vec::new());
-        let point = Point { bytes: &[], labels, time_ns, value, is_stale, exemplars };
+        let point = Point { bytes: &[], labels, start_ns: 0, time_ns, value, is_stale, exemplars };
         self.push(&point, name, None, 1.0);
         let (family, help, metric_type) = (name.to_owned(), help.to_owned(), MetricType::Gauge);
         self.out.samples.add_metadata(Metadata { family, help, unit: String::new(), metric_type });
@@ -444,46 +487,6 @@ fn fixed64s(field: Field<'_>, mut each: impl FnMut(u64)) {
         }
         _ => {}
     }
-}
-
-fn buckets(message: &[u8]) -> Buckets {
-    let mut buckets = Buckets::default();
-    for (number, field) in fields(message) {
-        match (number, field) {
-            (1, Field::Varint(offset)) => buckets.offset = unzigzag(offset),
-            (2, Field::Varint(count)) => buckets.counts.push(count),
-            (2, Field::Bytes(packed)) => buckets.counts.extend(packed_varints(packed).flatten()),
-            _ => {}
-        }
-    }
-    buckets
-}
-
-/// Returns the exemplars of a point, sorted by value.
-fn exemplars(point: &[u8], wanted: u64) -> Vec<Exemplar> {
-    let read = |message| {
-        let (mut timestamp_ms, mut value) = (None, None);
-        for (number, field) in fields(message) {
-            match (number, field) {
-                (2, Field::Fixed64(time)) if time > 0 => timestamp_ms = Some(milliseconds(time)),
-                (3, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
-                (6, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
-                _ => {}
-            }
-        }
-        let ids = [("trace_id", 5), ("span_id", 4)].map(|(name, number)| (name, hex(last(message, number))));
-        let ids: Vec<_> = ids.into_iter().filter(|(_, id)| id.bytes().any(|digit| digit != b'0')).collect();
-        let base: Base = ids.into_iter().map(|(name, id)| (name.into(), 0, id.into())).collect();
-        let with_attributes = labels(&base, attributes(message, 7));
-        let pairs = with_attributes.iter().map(|(name, value)| name.chars().count() + value.chars().count());
-        let fit = pairs.sum::<usize>() <= EXEMPLAR_CHARACTERS_MAX;
-        let labels =
-            if fit { Labels::new(with_attributes) } else { Labels::new(labels(&base, std::iter::empty())) };
-        value.map(|value| Exemplar { labels, value, timestamp_ms })
-    };
-    let mut exemplars: Vec<Exemplar> = all(point, wanted).filter_map(read).collect();
-    exemplars.sort_by(|one, other| one.value.total_cmp(&other.value));
-    exemplars
 }
 
 #[cfg(test)]

@@ -6,15 +6,29 @@
 //! point with the same timestamp as the last one is taken for the same point.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::exponential::Exponential;
+use super::milliseconds;
 
 /// The memory limit for the totals of all streams, in cells of eight bytes: 128 MiB are enough for
 /// 600,000 sums, or for half as many histograms with ten buckets.
 const CELLS_MAX: usize = 16 << 20;
 /// The size of a stream's entry in the table, without its numbers.
 const CELLS_OF_STREAM: usize = 24;
+
+/// Tells whether other agents may write to the same series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Writer {
+    /// No other agent does.
+    Single,
+    /// Another member of the cluster may have done so until this time, which can be in the future.
+    SingleSince(Instant),
+    /// Another member of the cluster may do so at any time.
+    OneOfSeveral,
+}
 
 /// The total of one stream.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,6 +69,24 @@ impl Total {
         }
     }
 
+    /// Returns a total with the same buckets and without observations.
+    pub(super) fn zero(&self) -> Total {
+        match self {
+            Total::Sum(_) => Total::Sum(0.0),
+            Total::Explicit(total) => Total::Explicit(Explicit {
+                count: 0,
+                sum: total.sum.map(|_| 0.0),
+                counts: vec![0; total.counts.len()],
+                bounds: total.bounds.clone(),
+            }),
+            Total::Exponential(total) => Total::Exponential(Exponential {
+                scale: total.scale,
+                zero_threshold: total.zero_threshold,
+                ..Exponential::default()
+            }),
+        }
+    }
+
     fn cells(&self) -> usize {
         CELLS_OF_STREAM
             + match self {
@@ -87,6 +119,35 @@ pub struct Additions {
 }
 
 impl Deltas {
+    /// Ends a stream if the series may have a value of another writer between the stream's last point and a delta for
+    /// this interval. Returns true if so, and also for a new stream: the series then has to start at zero.
+    pub(super) fn restart(
+        &self,
+        additions: &mut Additions,
+        key: u64,
+        interval_ns: Range<u64>,
+        writer: Writer,
+    ) -> bool {
+        if writer == Writer::Single {
+            return false;
+        }
+        let Some(stream) = self.stream(additions, key) else { return true };
+        let was_single = matches!(writer, Writer::SingleSince(since) if since <= stream.seen);
+        let has_room_between = milliseconds(interval_ns.end) > milliseconds(stream.last_ns) + 1;
+        if was_single || interval_ns.start == stream.last_ns || !has_room_between {
+            return false;
+        }
+        Deltas::end(additions, key);
+        true
+    }
+
+    fn stream<'a>(&'a self, additions: &'a Additions, key: u64) -> Option<&'a Stream> {
+        match additions.streams.get(&key) {
+            Some(added) => added.as_ref(),
+            None => self.streams.get(&key),
+        }
+    }
+
     /// Adds a delta to its stream. Returns the new total, or the reason why the delta can't be
     /// added.
     pub(super) fn add<'a>(
@@ -96,10 +157,7 @@ impl Deltas {
         delta: Total,
         now: Instant,
     ) -> Result<&'a Total, &'static str> {
-        let before = match additions.streams.get(&key) {
-            Some(added) => added.as_ref(),
-            None => self.streams.get(&key),
-        };
+        let before = self.stream(additions, key);
         let total = match before {
             Some(before) if time_ns < before.last_ns => {
                 return Err("a delta is older than the one before it");
@@ -111,7 +169,8 @@ impl Deltas {
             }
             None => delta,
         };
-        additions.cells += total.cells().saturating_sub(before.map_or(0, |before| before.total.cells()));
+        let more_cells = total.cells().saturating_sub(before.map_or(0, |before| before.total.cells()));
+        additions.cells += more_cells;
         let stream =
             additions.streams.entry(key).insert_entry(Some(Stream { last_ns: time_ns, seen: now, total }));
         Ok(&stream.into_mut().as_ref().expect("just inserted").total)

@@ -4,7 +4,9 @@
 //! the upper bound of bucket `i`. Therefore the same bucket has an index that is one higher in
 //! Prometheus.
 
+use crate::value::fields;
 use alloy_formats::telemetry::{HistogramCounts, NativeHistogram, ResetHint, Span};
+use alloy_formats::wire::{Field, packed_varints, unzigzag};
 
 /// The scales that Prometheus supports.
 const SCALES: std::ops::RangeInclusive<i64> = -4..=8;
@@ -118,6 +120,20 @@ impl Exponential {
 }
 
 impl Buckets {
+    /// Reads a `Buckets` message.
+    pub(super) fn read(message: &[u8]) -> Buckets {
+        let mut buckets = Buckets::default();
+        for (number, field) in fields(message) {
+            match (number, field) {
+                (1, Field::Varint(offset)) => buckets.offset = unzigzag(offset),
+                (2, Field::Varint(count)) => buckets.counts.push(count),
+                (2, Field::Bytes(packed)) => buckets.counts.extend(packed_varints(packed).flatten()),
+                _ => {}
+            }
+        }
+        buckets
+    }
+
     /// Merges groups of `2^halvings` buckets.
     fn coarser(&self, halvings: i64) -> Buckets {
         let halvings = halvings.min(63);

@@ -42,7 +42,7 @@ impl<'b> Resource<'b> {
         all(body, 1).map(Resource::of)
     }
 
-    fn of(metrics: &'b [u8]) -> Self {
+    pub(crate) fn of(metrics: &'b [u8]) -> Self {
         let resource = last(metrics, 1);
         let [namespace, name, instance] = IDENTIFYING.map(|wanted| {
             let found = attributes(resource, 1).find(|(key, _)| *key == wanted);
@@ -61,6 +61,11 @@ impl<'b> Resource<'b> {
         let text: String = identity.iter().flat_map(|(name, _, value)| [name, "\0", value, "\0"]).collect();
         let lane = XxHash3_64::oneshot(text.as_bytes());
         Resource { metrics, attributes: resource, identity, lane }
+    }
+
+    /// Returns a hash of all attributes. Resources with the same hash have the same series `target_info`.
+    pub fn attributes_hash(&self) -> u64 {
+        XxHash3_64::oneshot(self.attributes)
     }
 
     /// Returns the attributes that do not belong to the resource's identity.

@@ -13,6 +13,8 @@ use super::*;
 use crate::{check_otlp, otlp_from_json};
 use alloy_formats::telemetry::{HistogramCounts, Signal, Span};
 
+mod writers;
+
 const OPTIONS: PrometheusOptions = PrometheusOptions {
     target_info: false,
     scope_info: false,

@@ -1,0 +1,81 @@
+//! Deltas of one stream that different members add up.
+
+use std::time::{Duration, Instant};
+
+use crate::{Deltas, PrometheusOptions, Resource, Writer, otlp_from_json};
+use alloy_formats::telemetry::{HistogramCounts, Signal};
+
+const OPTIONS: PrometheusOptions = PrometheusOptions {
+    target_info: false,
+    scope_info: false,
+    scope_labels: false,
+    suffixes: false,
+    resource_labels: false,
+    keep_identifying: false,
+};
+
+/// Each kind of metric: its field, the fields of a point that counts three, and the series with that count.
+const KINDS: [(&str, &str, &str); 3] = [
+    (r#""sum":{"isMonotonic":true,"#, r#""asInt":3"#, "m"),
+    (r#""histogram":{"#, r#""count":3,"sum":1,"explicitBounds":[1],"bucketCounts":[1,2]"#, "m_count"),
+    (r#""exponentialHistogram":{"#, r#""count":3,"sum":1,"positive":{"bucketCounts":[1,2]}"#, "m"),
+];
+
+/// Adds a delta for an interval in seconds, and returns the times and counts of its samples.
+fn add(
+    deltas: &mut Deltas,
+    (metric, point, series): (&str, &str, &str),
+    (start, end): (u64, u64),
+    (writer, now): (Writer, Instant),
+) -> Vec<(i64, u64)> {
+    let [start, end] = [start, end].map(|seconds| seconds * 1_000_000_000);
+    let text = format!(
+        r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{{"name":"m",{metric}"aggregationTemporality":1,
+        "dataPoints":[{{"startTimeUnixNano":"{start}","timeUnixNano":"{end}",{point}}}]}}}}]}}]}}]}}"#
+    );
+    let body = otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid").body;
+    let translated =
+        Resource::all(&body).next().expect("a resource").translate_as(writer, OPTIONS, deltas, now);
+    let mut counts = Vec::new();
+    for sample in translated.samples.iter().filter(|sample| sample.labels.get("__name__") == Some(series)) {
+        let count = match sample.histogram().map(|histogram| &histogram.counts) {
+            Some(HistogramCounts::Integer { count, .. }) => *count,
+            _ => sample.value as u64,
+        };
+        counts.push((sample.timestamp_ms, count));
+    }
+    deltas.commit(translated.additions);
+    counts
+}
+
+#[test]
+fn a_total_starts_at_zero_again_if_another_member_may_have_written_since_its_last_point() {
+    let now = Instant::now();
+    let (settled, changed) = (Writer::SingleSince(now), Writer::SingleSince(now + Duration::from_secs(1)));
+    for kind in KINDS {
+        let mut deltas = Deltas::default();
+        for (interval, writer, expected) in [
+            ((0, 1), settled, &[(999, 0), (1000, 3)][..]),
+            // The client had nothing to report for a while.
+            ((5, 6), settled, &[(6000, 6)]),
+            // No other point lies between two that touch.
+            ((6, 7), changed, &[(7000, 9)]),
+            ((7, 8), Writer::OneOfSeveral, &[(8000, 12)]),
+            // A repeated message counts once.
+            ((7, 8), changed, &[(8000, 12)]),
+            ((9, 10), changed, &[(9999, 0), (10_000, 3)]),
+            ((0, 11), Writer::OneOfSeveral, &[(10_999, 0), (11_000, 3)]),
+        ] {
+            assert_eq!(add(&mut deltas, kind, interval, (writer, now)), expected, "{kind:?} {interval:?}");
+        }
+    }
+}
+
+#[test]
+fn a_single_agent_writes_no_zeros() {
+    for kind in KINDS {
+        let (mut deltas, single) = (Deltas::default(), (Writer::Single, Instant::now()));
+        assert_eq!(add(&mut deltas, kind, (0, 1), single), [(1000, 3)]);
+        assert_eq!(add(&mut deltas, kind, (5, 6), single), [(6000, 6)]);
+    }
+}
