@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | `trace_id.rs` | the ID of a trace, which is also its key in the cluster |
 //! | `sharing.rs` | sends spans to the owners of their traces |
+//! | `repeats.rs` | recognizes spans that come a second time |
 //! | `moving.rs` | the format in which traces under decision move between members |
 //! | `policy.rs`, `attribute.rs`, `limit.rs` | the policies of tail sampling |
 //! | `recent.rs` | the decisions of the last traces, for spans that come later |
 //! | `sampler.rs` | traces under decision: memory, deadlines and decisions, without I/O |
 //! | `sampler/hand_over.rs`, `sampler/replay.rs` | traces from and to other members; traces from the log |
+//! | `sampler/absent.rs` | traces that wait for a member that has failed |
 //! | `kept.rs` | the format in which the log knows decided traces |
 //! | `figures.rs` | limits, decisions and counters |
 //!
@@ -22,6 +24,7 @@ mod limit;
 mod moving;
 mod policy;
 mod recent;
+mod repeats;
 mod sampler;
 mod sharing;
 mod trace_id;
@@ -32,6 +35,6 @@ pub use kept::{Kept, MARK_BYTES, Record, marks_of};
 pub use limit::{Composite, Limit, Part};
 pub use moving::{Entry, Moving, State, read_moved};
 pub use policy::{Policy, Rule, Trace, trace_id_threshold};
-pub use sampler::TailSampler;
+pub use sampler::{TailSampler, WasOwner};
 pub use sharing::{Owner, Shared, input};
 pub use trace_id::TraceId;

@@ -47,6 +47,16 @@ impl RecentIds {
         is_known
     }
 
+    /// Forgets an ID.
+    pub(crate) fn remove(&mut self, id: TraceId) {
+        self.last_use.remove(&id);
+    }
+
+    /// Returns all IDs, the one that was used last at the end.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = TraceId> {
+        self.uses.iter().filter(|(number, id)| self.last_use.get(id) == Some(number)).map(|(_, id)| *id)
+    }
+
     /// Removes and returns the IDs for which `is_wanted` returns true.
     pub(crate) fn take(&mut self, is_wanted: impl Fn(TraceId) -> bool) -> Vec<TraceId> {
         let ids: Vec<TraceId> = self.last_use.keys().copied().filter(|id| is_wanted(*id)).collect();

@@ -6,11 +6,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
+use self::absent::Absent;
+pub use self::absent::WasOwner;
 use crate::figures::{Figures, Limits, Outcome, PolicyFigures};
 use crate::kept::{Kept, Record};
 use crate::moving::State;
 use crate::policy::{Policy, Trace, any};
 use crate::recent::RecentIds;
+use crate::repeats::without_duplicates;
 use crate::{TraceId, kept};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp::group_otlp;
@@ -28,6 +31,10 @@ pub struct TailSampler {
     policies: Vec<(Policy, PolicyFigures)>,
     undecided: HashMap<TraceId, Undecided>,
     deadlines: BTreeSet<(Instant, TraceId)>,
+    /// New spans do not bring a deadline forward to before this time.
+    postponed_until: Option<Instant>,
+    /// Members that have failed lately, and may come back with spans.
+    absent: VecDeque<Absent>,
     sampled: RecentIds,
     not_sampled: RecentIds,
     /// Spans of sampled traces that nobody has taken yet.
@@ -49,6 +56,9 @@ struct Undecided {
     bytes: usize,
     since: Instant,
     deadline: Instant,
+    /// True if spans have come from another member or from the log. A member that fails before it has answered a
+    /// request leaves the same spans in two places.
+    may_have_duplicates: bool,
 }
 
 /// Spans that arrived together.
@@ -69,6 +79,8 @@ impl TailSampler {
             policies: with_figures(policies),
             undecided: HashMap::new(),
             deadlines: BTreeSet::new(),
+            postponed_until: None,
+            absent: VecDeque::new(),
             outgoing: VecDeque::new(),
             log_end: 0,
             marks: Vec::new(),
@@ -145,7 +157,8 @@ impl TailSampler {
             self.bytes += TRACE_BYTES;
             let deadline = since + wait;
             self.deadlines.insert((deadline, id));
-            Undecided { parts: Vec::with_capacity(1), spans: 0, bytes: TRACE_BYTES, since, deadline }
+            let parts = Vec::with_capacity(1);
+            Undecided { parts, spans: 0, bytes: TRACE_BYTES, since, deadline, may_have_duplicates: false }
         });
         trace.since = trace.since.min(since);
         let mut deadline = trace.deadline.min(trace.since + wait);
@@ -153,6 +166,9 @@ impl TailSampler {
             && any(&part, |span| span.parent_span_id().iter().all(|byte| *byte == 0))
         {
             deadline = deadline.min(now + wait);
+        }
+        if let Some(until) = self.postponed_until {
+            deadline = deadline.max(until.min(trace.deadline));
         }
         if deadline != trace.deadline {
             self.deadlines.remove(&(trace.deadline, id));
@@ -178,7 +194,9 @@ impl TailSampler {
             if !is_due(self) {
                 return false;
             }
-            self.decide_first(now, report);
+            if !self.decide_first_for_absent(now, report) {
+                self.decide_first(now, report);
+            }
         }
         is_due(self)
     }
@@ -195,12 +213,67 @@ impl TailSampler {
         }
     }
 
+    /// Prepares a restart. Traces that a policy samples already are passed on, in case the agent does not come back.
+    /// The others stay in the log, because the span that gets them sampled may still come.
+    pub fn decide_sampled(&mut self, now: Instant, report: &mut Report<'_>) {
+        let ids: Vec<TraceId> = self.deadlines.iter().map(|(_, id)| *id).collect();
+        for id in ids {
+            if self.judge_undecided(id, now, report) == Some(Outcome::Sampled) {
+                self.figures.decisions[Outcome::Sampled as usize] += 1;
+                self.sample(id);
+            }
+        }
+    }
+
+    /// Returns marks for all sampled traces that are remembered. With them in the log, spans that come after a restart
+    /// follow the decision.
+    pub fn sampled_marks(&self) -> Vec<u8> {
+        let mut marks = Vec::new();
+        self.sampled.iter().for_each(|id| kept::put_mark(&mut marks, State::Sampled, id, 0));
+        marks
+    }
+
+    /// Decides on none of the present traces before `until`, unless room is needed.
+    pub fn postpone(&mut self, until: Instant) {
+        self.postponed_until = self.postponed_until.max(Some(until));
+        while let Some((_, id)) = self.deadlines.first().copied().filter(|(deadline, _)| *deadline < until) {
+            self.set_deadline(id, until);
+        }
+    }
+
+    fn set_deadline(&mut self, id: TraceId, deadline: Instant) {
+        let trace = self.undecided.get_mut(&id).expect("each deadline belongs to a trace under decision");
+        self.deadlines.remove(&(std::mem::replace(&mut trace.deadline, deadline), id));
+        self.deadlines.insert((deadline, id));
+    }
+
+    /// Asks the policies about a trace that stays under decision.
+    fn judge_undecided(&mut self, id: TraceId, now: Instant, report: &mut Report<'_>) -> Option<Outcome> {
+        let spans = self.undecided.get(&id)?.joined();
+        Some(self.judge(&Trace { id, spans: &spans }, now, report))
+    }
+
+    /// Passes on a trace under decision, and remembers that it is sampled.
+    fn sample(&mut self, id: TraceId) {
+        self.sampled.add(id);
+        if let Some(trace) = self.remove(id) {
+            let (spans, records) = trace.into_spans();
+            self.send(id, spans, records);
+        }
+    }
+
     /// Decides on the trace whose turn is next. Returns false if there is none.
     fn decide_first(&mut self, now: Instant, report: &mut Report<'_>) -> bool {
         let Some((_, id)) = self.deadlines.first().copied() else { return false };
         let Some(trace) = self.remove(id) else { return false };
         let (spans, records) = trace.into_spans();
         let outcome = self.judge(&Trace { id, spans: &spans }, now, report);
+        self.settle(id, outcome, spans, records);
+        true
+    }
+
+    /// Carries out the decision about a trace that was removed.
+    fn settle(&mut self, id: TraceId, outcome: Outcome, spans: OtlpBatch, records: Vec<Record>) {
         self.figures.decisions[outcome as usize] += 1;
         if outcome == Outcome::Sampled {
             self.sampled.add(id);
@@ -208,7 +281,6 @@ impl TailSampler {
         } else {
             self.leave_out(id, spans.items);
         }
-        true
     }
 
     /// Asks all policies, because some of them count what they have seen.
@@ -332,12 +404,19 @@ impl TailSampler {
 }
 
 impl Undecided {
+    /// Returns all spans.
+    fn joined(&self) -> OtlpBatch {
+        if let [part] = &self.parts[..] {
+            return OtlpBatch::new(Signal::Traces, part.spans.clone(), self.spans);
+        }
+        let parts: Vec<&[u8]> = self.parts.iter().map(|part| &*part.spans).collect();
+        let spans = OtlpBatch::new(Signal::Traces, parts.concat().into(), self.spans);
+        if self.may_have_duplicates { without_duplicates(&spans) } else { spans }
+    }
+
     /// Returns all spans, and the records of the log that have them.
     fn into_spans(self) -> (OtlpBatch, Vec<Record>) {
-        let parts = self.parts.into_iter().map(|part| (part.spans, part.record));
-        let (mut parts, records): (Vec<Bytes>, Vec<Record>) = parts.unzip();
-        let body = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
-        (OtlpBatch::new(Signal::Traces, body, self.spans), records)
+        (self.joined(), self.parts.into_iter().map(|part| part.record).collect())
     }
 }
 
@@ -347,6 +426,7 @@ fn with_figures(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyFigures)> {
     policies.into_iter().map(|policy| (policy, PolicyFigures::default())).collect()
 }
 
+mod absent;
 mod hand_over;
 mod replay;
 

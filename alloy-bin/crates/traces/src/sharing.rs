@@ -1,18 +1,22 @@
 //! Sends spans to the members that own their traces, so that all spans of a trace meet.
 //!
 //! A message is taken when the owners of all its traces have taken their parts. If a member dies in the meantime, its
-//! part goes to the next owner.
+//! part goes to the next owner. A sender that gives up sends all of the message again, so an owner leaves out the spans
+//! that it has already taken.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Moving, TraceId};
+use crate::repeats::Repeats;
+use crate::{Moving, TraceId, WasOwner};
 use alloy_component::ownership::{
     Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
 };
@@ -25,7 +29,7 @@ const REQUEST_BYTES: usize = 4 << 20;
 /// The first and the longest pause before a part is offered again.
 const WAIT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_secs(1);
 
-/// The interval at which the view of the cluster is compared with the last one.
+/// The interval at which traces of other members are looked for, after a change in the cluster.
 const TICK: Duration = Duration::from_millis(200);
 /// The time after a change in which spans may still arrive for traces that have moved. All members see the change
 /// within it.
@@ -51,6 +55,9 @@ pub trait Owner: Consumer<OtlpBatch> {
 
     /// Ends a move: the other member has taken the content, or it has to come back here.
     fn moved(&self, _moving: Moving, _is_taken: bool) {}
+
+    /// Handles that members have gone without handing over their traces.
+    fn handle_failure(&self, _was_owner: WasOwner) {}
 }
 
 /// Counters since the start, in spans.
@@ -59,6 +66,7 @@ struct Figures {
     sent: AtomicU64,
     received: AtomicU64,
     repeated: AtomicU64,
+    recognized: AtomicU64,
 }
 
 /// Takes spans and passes them to the owners of their traces. Cheap to clone.
@@ -74,6 +82,9 @@ struct Here {
     owner: Arc<dyn Owner>,
     /// True if requests of other members are refused.
     is_closed: AtomicBool,
+    /// Each request of another member holds this for reading while it is taken.
+    receiving: RwLock<()>,
+    repeats: Repeats,
     figures: Figures,
 }
 
@@ -93,6 +104,8 @@ impl Shared {
             id: id.clone(),
             owner,
             is_closed: AtomicBool::new(false),
+            receiving: RwLock::default(),
+            repeats: Repeats::default(),
             figures: Figures::default(),
         });
         let recipient = Arc::downgrade(&here);
@@ -101,12 +114,18 @@ impl Shared {
 
     /// Until `stop`: after each change in the cluster, sends what belongs to traces to their new owners.
     pub async fn follow(&self, stop: &CancellationToken) {
-        let mut epoch = self.relay.route().epoch();
-        let mut until = Instant::now();
-        while tokio::time::timeout(TICK, stop.cancelled()).await.is_err() {
-            let now = self.relay.route().epoch();
-            if now != epoch {
-                (epoch, until) = (now, Instant::now() + MOVING_TIME);
+        let mut route = self.relay.route();
+        // The start is a change, too: the log may have traces of other members.
+        let mut until = Instant::now() + MOVING_TIME;
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = tokio::time::sleep(TICK) => {}
+                () = self.relay.changed(route.epoch()) => {
+                    until = Instant::now() + MOVING_TIME;
+                    let before = std::mem::replace(&mut route, self.relay.route());
+                    self.report_failures(before, &route);
+                }
             }
             if Instant::now() < until {
                 self.hand_over().await;
@@ -114,9 +133,28 @@ impl Shared {
         }
     }
 
+    /// Tells the owner of this member's traces about members that have gone. One that has left normally owns no traces
+    /// in the earlier route.
+    fn report_failures(&self, before: Route, now: &Route) {
+        let present: HashSet<&str> = now.others().map(|(name, _)| name).collect();
+        let gone = before.others().filter(|(name, _)| !present.contains(name));
+        let gone: HashSet<String> = gone.map(|(name, _)| name.to_owned()).collect();
+        if !gone.is_empty() {
+            self.here.owner.handle_failure(Box::new(move |id| {
+                before.owner(id.key()).is_some_and(|index| gone.contains(before.name(index)))
+            }));
+        }
+    }
+
     /// Refuses the requests of other members from now on. They send their data to the next owner.
     pub fn close(&self) {
         self.here.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Does the same as [`Shared::close`], and waits for the requests that are being taken.
+    pub async fn close_and_wait(&self) {
+        self.close();
+        drop(self.here.receiving.write().await);
     }
 
     /// Sends what belongs to traces of other members to them. What they do not take stays here.
@@ -144,6 +182,11 @@ impl Shared {
                 "Spans that were offered again, because a member had no room or died.",
                 &figures.repeated,
             ),
+            (
+                "duplicate",
+                "Spans that were left out, because they had been taken before.",
+                &figures.recognized,
+            ),
         ] {
             let name = format!("alloy_otelcol_shared_spans_{name}_total");
             page.counter(&name, help, &[], value.load(Ordering::Relaxed));
@@ -153,7 +196,7 @@ impl Shared {
     /// Offers a part to its owner. If it is not taken, it is returned with the reason.
     async fn offer(self, member: Option<String>, part: OtlpBatch) -> Result<(), (OtlpBatch, Refusal)> {
         let Some(member) = member else {
-            let taken = self.here.owner.consume(&part).await;
+            let taken = self.here.take(&part).await;
             return taken.map_err(|error| (part, Refusal::Here(error)));
         };
         let request = [&[SPANS][..], &part.body].concat();
@@ -252,9 +295,26 @@ fn by_owner(route: &Route, batch: &OtlpBatch) -> Vec<(Option<usize>, OtlpBatch)>
     parts
 }
 
+impl Here {
+    /// Passes the spans to the owner, except those that it has taken before.
+    async fn take(&self, spans: &OtlpBatch) -> Result<(), ConsumeError> {
+        let Some((new, claim)) = self.repeats.claim(spans, Instant::now()) else {
+            let reason = "the same spans have come before and still wait for room".to_owned();
+            return Err(ConsumeError::Full { by: self.id.to_string(), reason });
+        };
+        if new.items > 0 {
+            self.owner.consume(&new).await?;
+        }
+        claim.taken();
+        self.figures.recognized.fetch_add((spans.items - new.items).into(), Ordering::Relaxed);
+        Ok(())
+    }
+}
+
 #[async_trait]
 impl Recipient for Here {
     async fn receive(&self, content: Bytes) -> Result<(), String> {
+        let _receiving = self.receiving.read().await;
         if self.is_closed.load(Ordering::Relaxed) {
             return Err("the component is stopping".to_owned());
         }
@@ -262,7 +322,7 @@ impl Recipient for Here {
             Some(&SPANS) => {
                 let spans =
                     check_otlp(Signal::Traces, content.slice(1..)).map_err(|error| error.to_string())?;
-                self.owner.consume(&spans).await.map_err(|error| error.to_string())?;
+                self.take(&spans).await.map_err(|error| error.to_string())?;
                 self.figures.received.fetch_add(spans.items.into(), Ordering::Relaxed);
                 Ok(())
             }

@@ -19,7 +19,7 @@ use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{Error, Journal, Piece, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
-use alloy_traces::{Moving, Owner, Record, Shared, TailSampler, TraceId, read_moved};
+use alloy_traces::{Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
 
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(200);
@@ -28,6 +28,10 @@ const DECISIONS_AT_ONCE: usize = 64;
 /// The time after a start in which traces from the log are not decided. Other members see this one within it, and send
 /// the spans and decisions that they have of these traces.
 const RETURN_WAIT: Duration = Duration::from_secs(10);
+/// A pause between two checks of the deadlines after which other members may have taken this one for dead.
+const STALL: Duration = Duration::from_millis(1500);
+/// The time after such a pause in which no trace is decided, for the same reason as after a start.
+const STALL_WAIT: Duration = Duration::from_secs(5);
 
 /// The traces of a component, and their way in and out.
 pub(crate) struct Desk {
@@ -57,7 +61,7 @@ enum Phase {
     Open,
     /// No more spans are taken. Traces that no other member takes may come back.
     Closing,
-    /// All traces are decided.
+    /// No trace comes back, and no more decisions are made.
     Closed,
 }
 
@@ -110,8 +114,7 @@ impl Desk {
         result
     }
 
-    /// Decides on traces until `stop`. Then hands over the traces of other members, and decides on the rest, unless a
-    /// successor continues with them.
+    /// Decides on traces until `stop`. Then hands over the traces of other members, and ends the work on the rest.
     pub(crate) async fn run(&self, shared: Option<&Shared>, stop: &CancellationToken) {
         let finished = CancellationToken::new();
         let deciding = async {
@@ -120,28 +123,48 @@ impl Desk {
                     shared.follow(stop).await;
                 }
             };
-            tokio::join!(self.decide(stop), following);
+            tokio::join!(self.decide(shared, stop), following);
             self.state().phase = Phase::Closing;
             self.room.notify_waiters();
             if let Some(shared) = shared {
                 shared.close();
                 shared.hand_over().await;
             }
-            self.with(|state, now, report| {
-                state.phase = Phase::Closed;
-                if !self.removal.has_successor() {
-                    state.sampler.finish(now, state.drops_pending, report);
-                }
-            });
+            let decisions = self.finish();
             finished.cancel();
+            decisions
         };
-        tokio::join!(deciding, self.pass_on(&finished));
+        // The log keeps the decisions for the next start, because they are still held when it is closed.
+        let (_decisions, ()) = tokio::join!(deciding, self.pass_on(&finished));
         self.tidy();
         self.journal.close().await;
     }
 
-    async fn decide(&self, stop: &CancellationToken) {
+    /// Ends the work on the traces under decision. If the agent may start again, the result holds the record with the
+    /// decisions.
+    fn finish(&self) -> Option<Staged> {
+        let marks = self.with(|state, now, report| {
+            state.phase = Phase::Closed;
+            if self.removal.has_successor() {
+                return state.sampler.sampled_marks();
+            }
+            if self.removal.is_announced() || state.drops_pending {
+                state.sampler.finish(now, state.drops_pending, report);
+            } else {
+                state.sampler.decide_sampled(now, report);
+            }
+            if self.removal.is_announced() { Vec::new() } else { state.sampler.sampled_marks() }
+        });
+        self.mark(&marks)
+    }
+
+    async fn decide(&self, shared: Option<&Shared>, stop: &CancellationToken) {
+        let mut checked = Instant::now();
         while !stop.is_cancelled() {
+            let pause = std::mem::replace(&mut checked, Instant::now()).elapsed();
+            if shared.is_some() && pause > STALL {
+                self.state().sampler.postpone(checked + STALL_WAIT);
+            }
             let has_more =
                 self.with(|state, now, report| state.sampler.decide(now, DECISIONS_AT_ONCE, report));
             self.room.notify_waiters();
@@ -169,11 +192,12 @@ impl Desk {
     }
 
     /// Writes marks to the log. If it does not take them, a killed agent decides again on the traces.
-    fn mark(&self, marks: &[u8]) {
-        let Some(pieces) = records::of_marks(marks) else { return };
-        if let Err(error) = self.journal.stage(&pieces) {
+    fn mark(&self, marks: &[u8]) -> Option<Staged> {
+        let staged = self.journal.stage(&records::of_marks(marks)?);
+        if let Err(error) = &staged {
             tracing::debug!(component_id = &*self.id, %error, "the log does not know which traces are done");
         }
+        staged.ok()
     }
 
     /// Puts spans into the log, and then into the sampler with `add`. So both have the same order.
@@ -298,6 +322,10 @@ impl Owner for Desk {
                 .map_err(|error| error.to_string()),
         })?;
         self.written(staged).await.map_err(|error| error.to_string())
+    }
+
+    fn handle_failure(&self, was_owner: WasOwner) {
+        self.with(|state, now, _| state.sampler.handle_failure(now, was_owner));
     }
 
     fn moved(&self, moving: Moving, is_taken: bool) {

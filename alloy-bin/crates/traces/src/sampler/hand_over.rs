@@ -53,22 +53,25 @@ impl TailSampler {
 
     /// Adds the traces and decisions of a message that another member has made with [`TailSampler::take_moving`]. The
     /// spans are in this record of the log.
+    ///
+    /// If two members have had spans of one trace, "not sampled" was decided without the spans of the other member.
+    /// These are judged themselves, since they may be the reason to sample the trace.
     pub fn adopt(&mut self, now: Instant, entries: Vec<Entry>, record: &Record) {
         self.log_end = self.log_end.max(record.end);
         for Entry { id, state, age, spans } in entries {
-            if state == State::Undecided {
-                self.figures.moved[1] += 1;
-                let since = now.checked_sub(age).unwrap_or(now);
-                self.add_part(now, since, id, spans, record);
-                continue;
+            match state {
+                State::Undecided => {
+                    self.figures.moved[1] += 1;
+                    self.not_sampled.remove(id);
+                    self.add_part(now, now.checked_sub(age).unwrap_or(now), id, spans, record);
+                    if let Some(trace) = self.undecided.get_mut(&id) {
+                        trace.may_have_duplicates = true;
+                    }
+                }
+                State::Sampled => self.follow_sampled(id),
+                State::NotSampled if self.undecided.contains_key(&id) => {}
+                State::NotSampled => self.not_sampled.add(id),
             }
-            let is_sampled = state == State::Sampled;
-            if is_sampled {
-                self.sampled.add(id)
-            } else {
-                self.not_sampled.add(id)
-            }
-            self.follow(id, is_sampled);
         }
     }
 
@@ -80,15 +83,9 @@ impl TailSampler {
         self.adopt(now, entries, &record);
     }
 
-    /// Makes the spans of a trace under decision follow a decision that was made before.
-    pub(super) fn follow(&mut self, id: TraceId, is_sampled: bool) {
-        let Some(trace) = self.remove(id) else { return };
-        self.figures.late_spans[usize::from(!is_sampled)] += u64::from(trace.spans);
-        if is_sampled {
-            let (spans, records) = trace.into_spans();
-            self.send(id, spans, records);
-        } else {
-            put_mark(&mut self.marks, State::NotSampled, id, self.log_end);
-        }
+    /// Makes the spans of a trace follow the decision "sampled", which was made before.
+    pub(super) fn follow_sampled(&mut self, id: TraceId) {
+        self.figures.late_spans[0] += self.undecided.get(&id).map_or(0, |trace| u64::from(trace.spans));
+        self.sample(id);
     }
 }

@@ -1,4 +1,4 @@
-//! The traces that a killed agent had under decision, as its log has them.
+//! The traces that an agent had under decision before its restart, as its log has them.
 
 use std::time::{Duration, Instant};
 
@@ -36,14 +36,16 @@ impl TailSampler {
     pub fn replayed(&mut self, now: Instant, wait: Duration) -> usize {
         let ids: Vec<TraceId> = self.undecided.keys().copied().collect();
         for id in ids {
-            let is_sampled = self.sampled.finds(id);
-            if is_sampled || self.not_sampled.finds(id) {
-                self.follow(id, is_sampled);
+            if self.sampled.finds(id) {
+                self.follow_sampled(id);
             } else if let Some(trace) = self.undecided.get_mut(&id) {
-                self.deadlines.remove(&(trace.deadline, id));
-                trace.deadline = trace.deadline.max(now + wait);
-                self.deadlines.insert((trace.deadline, id));
+                trace.may_have_duplicates = true;
+                // If the trace was not sampled, that was decided without these spans.
+                self.not_sampled.remove(id);
             }
+        }
+        if !self.undecided.is_empty() {
+            self.postpone(now + wait);
         }
         self.undecided.len()
     }

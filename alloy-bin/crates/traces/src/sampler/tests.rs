@@ -7,6 +7,8 @@ use crate::moving::read_moved;
 use crate::policy::Rule;
 use crate::policy::tests::spans;
 
+mod returns;
+
 const WAIT: Duration = Duration::from_secs(10);
 
 fn limits() -> Limits {
@@ -173,7 +175,7 @@ fn traces_and_decisions_move_to_their_owner() {
     assert_eq!(one.passed(10), 2);
     (5..=8).for_each(|trace| one.add(12, &span(trace, FINE)));
     // The new owner has spans before it gets those of the old one, and before it knows of the decisions.
-    [1, 2, 6].iter().for_each(|trace| other.add(15, &span(*trace, FAILED)));
+    [(1, FINE), (2, FAILED), (6, FAILED)].iter().for_each(|(trace, kind)| other.add(15, &span(*trace, kind)));
     let now = one.start + Duration::from_secs(15);
     let moving = one.sampler.take_moving(now, |id| (id.0[15] != 5).then_some(0));
     assert_eq!(one.sampler.load().0, 1, "one trace stays");

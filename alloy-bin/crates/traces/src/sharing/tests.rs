@@ -13,12 +13,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const TRACES: u64 = 60;
 const SPANS: u64 = 4;
 
-/// Keeps traces under decision until the test asks for them.
-struct Keeper(Mutex<TailSampler>);
+/// Keeps traces under decision until the test asks for them. It has no room while the test holds the second lock.
+struct Keeper(Mutex<TailSampler>, tokio::sync::RwLock<()>);
 
 #[async_trait]
 impl Consumer<OtlpBatch> for Keeper {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+        let _room = self.1.read().await;
         self.0.lock().unwrap().add(Instant::now(), batch, &Record::default());
         Ok(())
     }
@@ -79,7 +80,7 @@ impl Member {
             not_sampled_max: 0,
         };
         let all = Policy { name: "all".to_owned(), rule: Rule::Always, drops: false };
-        let keeper = Arc::new(Keeper(Mutex::new(TailSampler::new(limits, vec![all]))));
+        let keeper = Arc::new(Keeper(Mutex::new(TailSampler::new(limits, vec![all])), Default::default()));
         let shared = Shared::new(&ownership, "component".into(), keeper.clone());
         ownership.activate().await;
         Member { ownership, keeper, shared }
@@ -150,5 +151,28 @@ async fn a_trace_is_whole_in_one_member_although_another_leaves() {
         [&one, &two, &three].iter().flat_map(|member| member.traces()).collect();
     assert_eq!(traces.len() as u64, TRACES);
     assert!(traces.iter().all(|(_, spans)| *spans == SPANS), "{traces:?}");
+    stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_sent_again_because_one_owner_had_no_room_doubles_no_span() {
+    let stop = CancellationToken::new();
+    let one = Member::start("one", None, &stop).await;
+    let two = Member::start("two", Some(&one), &stop).await;
+    let three = Member::start("three", Some(&one), &stop).await;
+    let all = [&one, &two, &three];
+    see_each_other(&all).await;
+    let message = spans(1);
+    let no_room = three.keeper.1.write().await;
+    // The client gives up on each member in turn.
+    for member in all {
+        let sending = tokio::time::timeout(Duration::from_millis(300), member.shared.consume(&message));
+        assert!(!matches!(sending.await, Ok(Ok(()))), "a part is not taken");
+    }
+    drop(no_room);
+    one.shared.consume(&message).await.unwrap();
+    let traces: Vec<(TraceId, u64)> = all.iter().flat_map(|member| member.traces()).collect();
+    assert_eq!(traces.len() as u64, TRACES);
+    assert!(traces.iter().all(|(_, spans)| *spans == 1), "{traces:?}");
     stop.cancel();
 }
