@@ -9,6 +9,8 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
+use crate::spanmetrics::INSTANCE;
+use crate::summaries::Instance;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
@@ -45,6 +47,7 @@ impl Decode for Arguments {
 /// The component `otelcol.connector.host_info`.
 pub struct ConnectorHostInfo {
     id: Arc<str>,
+    instance: Instance,
     interval: Duration,
     hosts: Arc<Hosts>,
 }
@@ -66,7 +69,7 @@ impl Component for ConnectorHostInfo {
         let (now, seen) = (Mutex::new((identifiers, output)), Mutex::default());
         let hosts = Arc::new(Hosts { now, seen, left_out: AtomicU64::new(0) });
         context.exports.set("input", Value::from(hosts.clone() as OtelConsumer));
-        Ok(ConnectorHostInfo { id: context.id, interval, hosts })
+        Ok(ConnectorHostInfo { instance: Instance::of(&context), id: context.id, interval, hosts })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -99,7 +102,8 @@ impl ConnectorHostInfo {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let batch = metrics(seen.iter().map(String::as_str), now.as_nanos() as u64);
+        let batch =
+            metrics(seen.iter().map(String::as_str), self.instance.of_member(), now.as_nanos() as u64);
         if let Err(error) = self.hosts.now().1.offer(&batch).await {
             tracing::warn!(component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");
             self.hosts.seen().extend(seen);
@@ -143,9 +147,10 @@ impl Consumer<OtlpBatch> for Hosts {
 }
 
 /// Returns a message with a data point for each host.
-fn metrics<'h>(hosts: impl Iterator<Item = &'h str>, time_ns: u64) -> OtlpBatch {
+fn metrics<'h>(hosts: impl Iterator<Item = &'h str>, instance: Option<&'h str>, time_ns: u64) -> OtlpBatch {
+    let instance = instance.map(|instance| (INSTANCE, AnyValue::text(instance)));
     let point = |host| NewPoint {
-        attributes: vec![("grafana.host.id", AnyValue::text(host))],
+        attributes: [("grafana.host.id", AnyValue::text(host))].into_iter().chain(instance.clone()).collect(),
         start_ns: time_ns,
         time_ns,
         value: NewValue::Int(1),
@@ -208,6 +213,6 @@ mod tests {
             point("a"),
             point("n")
         );
-        assert_same(&metrics(seen.iter().map(String::as_str), 7), &message(Signal::Metrics, &expected));
+        assert_same(&metrics(seen.iter().map(String::as_str), None, 7), &message(Signal::Metrics, &expected));
     }
 }

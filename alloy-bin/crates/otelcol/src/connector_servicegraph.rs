@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
 use crate::servicegraph::{Graph, Settings};
-use crate::summaries::Summaries;
+use crate::summaries::{Instance, Summaries};
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
@@ -58,7 +58,12 @@ impl Observer {
     }
 
     async fn send(&self) {
-        let metrics = self.graph().metrics(unix_ns());
+        let metrics = {
+            let mut graph = self.graph();
+            let metrics = graph.metrics(unix_ns());
+            graph.sent();
+            metrics
+        };
         let output = self.output.lock().unwrap_or_else(PoisonError::into_inner).clone();
         self.summaries.send(metrics, &output, &self.id).await;
     }
@@ -79,7 +84,7 @@ impl Component for ConnectorServicegraph {
         let observer = Arc::new(Observer {
             id: context.id.clone(),
             is_immediate: settings.interval.is_zero(),
-            graph: Mutex::new(Graph::new(settings.clone(), unix_ns())),
+            graph: Mutex::new(Graph::new(settings.clone(), Instance::of(&context), unix_ns())),
             output: Mutex::new(output),
             summaries: Summaries::default(),
         });
@@ -116,7 +121,7 @@ impl Component for ConnectorServicegraph {
             }
         }
         if let Some(shared) = &self.shared {
-            shared.close();
+            shared.close_and_wait().await;
             shared.hand_over().await;
         }
         self.observer.send().await;

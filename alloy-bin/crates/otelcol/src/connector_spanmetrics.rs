@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
-use crate::summaries::Summaries;
+use crate::summaries::{Instance, Summaries};
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
@@ -60,7 +60,7 @@ impl Component for ConnectorSpanmetrics {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let Arguments { settings, sharing, output } = arguments;
-        let instance = format!("{}/{}", context.ownership.me(), context.id);
+        let instance = Instance::of(&context);
         let counter = Arc::new(Counter(Mutex::new(Totals::new(settings.clone(), instance))));
         let (input, shared) = alloy_traces::input(&context, sharing, counter.clone());
         context.exports.set("input", Value::from(input));
@@ -73,7 +73,7 @@ impl Component for ConnectorSpanmetrics {
             self.send().await;
         }
         if let Some(shared) = &self.shared {
-            shared.close();
+            shared.close_and_wait().await;
         }
         self.send().await;
     }

@@ -5,10 +5,33 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use crate::otlp::Output;
+use alloy_component::Context;
 use alloy_formats::telemetry::{OtlpBatch, Page};
 
 /// The largest number of messages that wait for consumers without room.
 const WAITING_MAX: usize = 10;
+
+/// The connector that writes a series. Each member of a cluster sees a part of the spans and has totals of its own, so
+/// its series need an attribute that those of the other members do not have.
+#[derive(Default)]
+pub(crate) struct Instance {
+    /// The value of `collector.instance.id`: the agent and the component.
+    pub(crate) id: String,
+    /// True if the agent is a member of a cluster.
+    pub(crate) is_member: bool,
+}
+
+impl Instance {
+    pub(crate) fn of(context: &Context) -> Self {
+        let id = format!("{}/{}", context.ownership.me(), context.id);
+        Instance { id, is_member: context.ownership.has_cluster() }
+    }
+
+    /// Returns the ID if the agent is a member of a cluster.
+    pub(crate) fn of_member(&self) -> Option<&str> {
+        self.is_member.then_some(&self.id)
+    }
+}
 
 /// Messages with metrics that the consumers have not taken yet.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use alloy_otlp::print_otlp;
 fn graph(text: &str) -> Graph {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    Graph::new(arguments.settings, 5)
+    Graph::new(arguments.settings, Instance::default(), 5)
 }
 
 /// Returns a message with a span of a service.

@@ -16,7 +16,7 @@ const SPANS: &str = r#"{"resourceSpans":[
 fn totals(text: &str) -> Totals {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))
         .unwrap_or_else(|error| panic!("{error}"));
-    let mut totals = Totals::new(arguments.settings, "me".to_owned());
+    let mut totals = Totals::new(arguments.settings, Instance { id: "me".to_owned(), is_member: false });
     totals.add(&message(Signal::Traces, SPANS), 7);
     totals
 }

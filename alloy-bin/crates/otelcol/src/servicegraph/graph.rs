@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
-use crate::spanmetrics::{Histogram, Now, Owned, Series, Table};
+use crate::spanmetrics::{Histogram, Now, Owned, Series, Start, Table};
+use crate::summaries::Instance;
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp::{
-    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, NewValue, OtlpItem, Scalar,
-    for_each_otlp_item, new_otlp_metrics,
+    AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
+    new_otlp_metrics,
 };
 
 /// The time after which a series without requests is forgotten.
@@ -26,6 +27,7 @@ const ERROR: u64 = 2;
 /// The requests between services.
 pub(crate) struct Graph {
     pub(super) settings: Settings,
+    instance: Instance,
     since_ns: u64,
     pub(super) edges: Edges,
     totals: Table,
@@ -44,11 +46,11 @@ pub(crate) struct Figures {
 }
 
 impl Graph {
-    pub(crate) fn new(settings: Settings, since_ns: u64) -> Self {
+    pub(crate) fn new(settings: Settings, instance: Instance, since_ns: u64) -> Self {
         let table = Table::default;
         let (edges, figures) = (Edges::default(), Figures::default());
         let (totals, failed, of_servers, of_clients) = (table(), table(), table(), table());
-        Graph { settings, since_ns, edges, totals, failed, of_servers, of_clients, figures }
+        Graph { settings, instance, since_ns, edges, totals, failed, of_servers, of_clients, figures }
     }
 
     /// Returns the number of requests that wait for their other side.
@@ -144,9 +146,16 @@ impl Graph {
     /// Forgets series without requests.
     pub(crate) fn clean(&mut self) {
         let now = Instant::now();
-        for table in [&mut self.totals, &mut self.failed, &mut self.of_servers, &mut self.of_clients] {
-            table.sent(SERIES_AGE_MAX, now);
-        }
+        self.tables().into_iter().for_each(|table| table.forget(SERIES_AGE_MAX, now));
+    }
+
+    /// Handles that the totals were sent.
+    pub(crate) fn sent(&mut self) {
+        self.tables().into_iter().for_each(Table::sent);
+    }
+
+    fn tables(&mut self) -> [&mut Table; 4] {
+        [&mut self.totals, &mut self.failed, &mut self.of_servers, &mut self.of_clients]
     }
 
     fn count(&mut self, edge: &Edge, now: Instant) {
@@ -157,16 +166,17 @@ impl Graph {
             key.extend([name.as_bytes(), &[0], value.to_text().as_bytes(), &[0]].concat());
             key
         });
+        let instance = self.instance.of_member();
         let has_room = self.totals.len() < SERIES_MAX;
-        self.totals.series(&key, has_room, now, attributes).0.count += 1;
+        self.totals.series(&key, has_room, now, instance, attributes).0.count += 1;
         if edge.has_failed {
-            self.failed.series(&key, has_room, now, attributes).0.count += 1;
+            self.failed.series(&key, has_room, now, instance, attributes).0.count += 1;
         }
         let buckets = &self.settings.buckets;
         for (table, duration) in
             [(&mut self.of_servers, edge.server_duration), (&mut self.of_clients, edge.client_duration)]
         {
-            let series = table.series(&key, has_room, now, attributes).0;
+            let series = table.series(&key, has_room, now, instance, attributes).0;
             let histogram = series.histogram.take().or_else(|| Histogram::new(buckets));
             series.histogram = histogram.map(|mut histogram| {
                 histogram.observe(duration, 1, buckets);
@@ -178,9 +188,10 @@ impl Graph {
     /// Returns a message with all totals, or `None` if there are none.
     pub(crate) fn metrics(&self, time_ns: u64) -> Option<OtlpBatch> {
         let buckets = &self.settings.buckets;
-        let count = |series: &Series| Some(NewValue::Int(series.count as i64));
+        let count = |series: &Series| Some(series.total());
         let duration = |series: &Series| Some(series.histogram.as_ref()?.value(buckets));
         let sum = MetricKind::Sum { is_monotonic: true, is_delta: false };
+        let start = if self.instance.is_member { Start::Zero } else { Start::Value };
         let since = |_: &Vec<u8>, since_ns| since_ns;
         let metric = |name, points| NewMetric {
             name,
@@ -193,15 +204,18 @@ impl Graph {
         let histogram =
             |name, points| NewMetric { unit: "s", kind: buckets.kind(false), ..metric(name, points) };
         let metrics = [
-            metric("traces_service_graph_request_total", self.totals.points(time_ns, since, count)),
-            metric("traces_service_graph_request_failed_total", self.failed.points(time_ns, since, count)),
+            metric("traces_service_graph_request_total", self.totals.points(time_ns, start, since, count)),
+            metric(
+                "traces_service_graph_request_failed_total",
+                self.failed.points(time_ns, start, since, count),
+            ),
             histogram(
                 "traces_service_graph_request_server",
-                self.of_servers.points(time_ns, since, duration),
+                self.of_servers.points(time_ns, start, since, duration),
             ),
             histogram(
                 "traces_service_graph_request_client",
-                self.of_clients.points(time_ns, since, duration),
+                self.of_clients.points(time_ns, start, since, duration),
             ),
         ];
         let metrics = metrics.into_iter().filter(|metric| !metric.points.is_empty());

@@ -16,7 +16,8 @@ pub(crate) struct Settings {
     pub(super) event_dimensions: Option<Dimensions>,
     pub(super) excluded: Vec<String>,
     pub(super) scopes: Vec<String>,
-    pub(super) has_instance: bool,
+    /// `None` means that members of a cluster add `collector.instance.id`, and other agents do not.
+    pub(super) has_instance: Option<bool>,
     pub(super) namespace: String,
     pub(super) is_delta: bool,
     pub(super) buckets: Buckets,
@@ -121,6 +122,7 @@ impl Decode for Settings {
         if resources_max == 0 {
             body.error_at("resource_metrics_cache_size", "must be above zero");
         }
+        let has_instance = body.optional("include_collector_instance_id", false);
         Settings {
             dimensions: Dimensions::read(body, "dimension"),
             calls_dimensions: Dimensions::read(body, "calls_dimension"),
@@ -128,7 +130,7 @@ impl Decode for Settings {
             event_dimensions,
             excluded: body.optional("exclude_dimensions", Vec::new()),
             scopes: body.optional("include_instrumentation_scope", Vec::new()),
-            has_instance: body.optional("include_collector_instance_id", false),
+            has_instance: body.has("include_collector_instance_id").then_some(has_instance),
             namespace: body.optional("namespace", "traces.span.metrics".to_owned()),
             is_delta: body.optional("aggregation_temporality", Temporality { is_delta: false }).is_delta,
             buckets: histogram.buckets,

@@ -4,10 +4,13 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::histogram::Histogram;
-use alloy_otlp::{AnyValue, NewExemplar, NewPoint, NewValue, Scalar};
+use alloy_otlp::{AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar};
 
 /// The attribute of the series that takes the spans for which there is no room.
 pub(super) const OVERFLOW: &str = "otel.metric.overflow";
+
+/// The attribute that tells the series of different agents apart.
+pub(crate) const INSTANCE: &str = "collector.instance.id";
 
 /// Returns the attributes of what has no room of its own.
 pub(super) fn overflow() -> Owned {
@@ -45,6 +48,16 @@ pub(crate) struct Example {
 #[derive(Debug, Default)]
 pub(crate) struct Table(HashMap<Key, Series>);
 
+/// The first data point of a new series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// It has the first value.
+    Value,
+    /// It is zero, and the first value follows a millisecond later. In a cluster, series begin whenever a member joins
+    /// or restarts, and `rate` would miss what they have counted until then.
+    Zero,
+}
+
 /// The time at which a span arrives.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Now {
@@ -58,19 +71,24 @@ impl Table {
     }
 
     /// Returns the series with this key, or a new one. If there are too many, it is the one that takes
-    /// all others, and the second value is false.
+    /// all others, and the second value is false. A new series gets `instance` as its attribute [`INSTANCE`].
     pub(crate) fn series(
         &mut self,
         key: &[u8],
         has_room: bool,
         now: Now,
+        instance: Option<&str>,
         attributes: impl FnOnce() -> Owned,
     ) -> (&mut Series, bool) {
         let is_known = self.0.contains_key(key);
         let (key, fits) = if is_known || has_room { (key, true) } else { (OVERFLOW.as_bytes(), false) };
         if !self.0.contains_key(key) {
+            let mut attributes = if fits { attributes() } else { overflow() };
+            if let Some(instance) = instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE)) {
+                attributes.push((INSTANCE.to_owned(), AnyValue::text(instance)));
+            }
             let series = Series {
-                attributes: if fits { attributes() } else { overflow() },
+                attributes,
                 count: 0,
                 histogram: None,
                 examples: Vec::new(),
@@ -89,6 +107,7 @@ impl Table {
     pub(crate) fn points(
         &self,
         time_ns: u64,
+        start: Start,
         since: impl Fn(&Key, u64) -> u64,
         value: impl Fn(&Series) -> Option<NewValue>,
     ) -> Vec<NewPoint<'_>> {
@@ -96,6 +115,19 @@ impl Table {
         for (key, series) in &self.0 {
             let Some(value) = value(series) else { continue };
             let attributes = series.attributes.iter().map(|(name, value)| (name.as_str(), value.clone()));
+            let attributes: Vec<_> = attributes.collect();
+            let start_ns = since(key, series.since_ns);
+            if series.is_new && start == Start::Zero {
+                let time_ns = time_ns.saturating_sub(1_000_000);
+                points.push(NewPoint {
+                    attributes: attributes.clone(),
+                    start_ns: start_ns.min(time_ns),
+                    time_ns,
+                    value: zero(&value),
+                    exemplars: Vec::new(),
+                    is_end: false,
+                });
+            }
             let exemplars = series.examples.iter().map(|example| NewExemplar {
                 attributes: Vec::new(),
                 time_ns,
@@ -104,8 +136,8 @@ impl Table {
                 span_id: example.span_id.clone(),
             });
             points.push(NewPoint {
-                attributes: attributes.collect(),
-                start_ns: since(key, series.since_ns),
+                attributes,
+                start_ns,
                 time_ns,
                 value,
                 exemplars: exemplars.collect(),
@@ -119,22 +151,45 @@ impl Table {
         self.0.keys()
     }
 
-    /// Handles that all series were sent. Those without a span for the given time are forgotten; zero
-    /// means that none is.
-    pub(crate) fn sent(&mut self, age_max: Duration, now: Instant) {
-        self.0.retain(|_, series| {
+    /// Handles that all series were sent.
+    pub(crate) fn sent(&mut self) {
+        for series in self.0.values_mut() {
             series.is_new = false;
             series.examples.clear();
-            age_max.is_zero() || now.duration_since(series.seen) < age_max
-        });
+        }
+    }
+
+    /// Forgets the series without a span for the given time; zero means that none is.
+    pub(crate) fn forget(&mut self, age_max: Duration, now: Instant) {
+        self.0.retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
+    }
+}
+
+/// Returns a value of the same kind without observations.
+fn zero(value: &NewValue) -> NewValue {
+    match value {
+        NewValue::Histogram { bounds, counts, .. } => {
+            let (bounds, counts) = (bounds.clone(), vec![0; counts.len()]);
+            NewValue::Histogram { count: 0, sum: Some(0.0), bounds, counts, range: None }
+        }
+        NewValue::Exponential(value) => NewValue::Exponential(ExponentialValue {
+            scale: value.scale,
+            sum: Some(0.0),
+            ..ExponentialValue::default()
+        }),
+        _ => NewValue::Int(0),
     }
 }
 
 impl Series {
-    /// Returns the count. A new total begins with zero, because Prometheus sees only changes of a value.
-    pub(crate) fn total(&self, is_delta: bool) -> NewValue {
-        let count = i64::try_from(self.count).unwrap_or(i64::MAX);
-        NewValue::Int(if self.is_new && !is_delta { 0 } else { count })
+    /// Returns the count.
+    pub(crate) fn total(&self) -> NewValue {
+        NewValue::Int(i64::try_from(self.count).unwrap_or(i64::MAX))
+    }
+
+    /// Returns the count, or zero if the series is new: Prometheus sees only changes of a value.
+    pub(crate) fn total_unless_new(&self) -> NewValue {
+        if self.is_new { NewValue::Int(0) } else { self.total() }
     }
 
     /// Adds an example if there is room for one.

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
 use super::histogram::Histogram;
-use super::series::{Example, Key, Now, OVERFLOW, Owned, Table, overflow};
+use super::series::{Example, INSTANCE, Key, Now, OVERFLOW, Owned, Series, Start, Table, overflow};
 use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
+use crate::summaries::Instance;
 use alloy_formats::telemetry::{OtlpBatch, random};
 use alloy_otlp::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, for_each_otlp_item,
@@ -23,8 +24,9 @@ const STATUS_CODES: [&str; 3] = ["STATUS_CODE_UNSET", "STATUS_CODE_OK", "STATUS_
 /// The totals of all resources.
 pub(crate) struct Totals {
     settings: Settings,
-    /// The value of `collector.instance.id`.
-    instance: String,
+    /// The value of `collector.instance.id`, if the series have it.
+    instance: Option<String>,
+    start: Start,
     resources: HashMap<String, Resource>,
     series: usize,
     /// With deltas, the time at which a series was last sent.
@@ -44,12 +46,15 @@ struct Span<'s, 'i, 'b> {
     item: &'s OtlpItem<'i, 'b>,
     service: &'s str,
     settings: &'s Settings,
-    instance: &'s str,
 }
 
 impl Totals {
-    pub(crate) fn new(settings: Settings, instance: String) -> Self {
-        Totals { settings, instance, resources: HashMap::new(), series: 0, times: HashMap::new() }
+    pub(crate) fn new(settings: Settings, instance: Instance) -> Self {
+        let has_instance = settings.has_instance.unwrap_or(instance.is_member)
+            && !settings.excluded.iter().any(|name| name == INSTANCE);
+        let start = if instance.is_member && !settings.is_delta { Start::Zero } else { Start::Value };
+        let instance = has_instance.then_some(instance.id);
+        Totals { settings, instance, start, resources: HashMap::new(), series: 0, times: HashMap::new() }
     }
 
     /// Returns the number of series.
@@ -83,7 +88,7 @@ impl Totals {
             seen: now.instant,
         });
         resource.seen = now.instant;
-        let span = Span { item, service, settings, instance };
+        let span = Span { item, service, settings };
         let (start_ns, end_ns) = item.span_times();
         let duration = settings.unit.of_nanoseconds(end_ns.saturating_sub(start_ns));
         let stands_for = spans_behind(item.trace_state());
@@ -99,7 +104,8 @@ impl Totals {
                 let limit = if settings.series_max == 0 { usize::MAX } else { settings.series_max };
                 let has_room = before < limit && *series < SERIES_MAX;
                 let key = span.key(more, around);
-                let (found, fits) = table.series(&key, has_room, now, || span.attributes(more, around));
+                let (found, fits) =
+                    table.series(&key, has_room, now, instance.as_deref(), || span.attributes(more, around));
                 found.show(example.as_ref().filter(|_| fits), settings.exemplars_max);
                 if has_duration {
                     let histogram = found.histogram.take().or_else(|| Histogram::new(&settings.buckets));
@@ -147,12 +153,14 @@ impl Totals {
             points,
         };
         let sum = MetricKind::Sum { is_monotonic: true, is_delta };
+        let start = self.start;
+        let total = if is_delta || start == Start::Zero { Series::total } else { Series::total_unless_new };
         let resources = self.resources.values().map(|resource| {
-            let calls = resource.calls.points(time_ns, since, |series| Some(series.total(is_delta)));
-            let durations = resource.durations.points(time_ns, since, |series| {
+            let calls = resource.calls.points(time_ns, start, since, |series| Some(total(series)));
+            let durations = resource.durations.points(time_ns, start, since, |series| {
                 series.histogram.as_ref().map(|histogram| histogram.value(&settings.buckets))
             });
-            let events = resource.events.points(time_ns, since, |series| Some(series.total(is_delta)));
+            let events = resource.events.points(time_ns, start, since, |series| Some(total(series)));
             let metrics = [
                 metric(0, "", sum, calls),
                 metric(1, settings.unit.name(), settings.buckets.kind(is_delta), durations),
@@ -195,7 +203,8 @@ impl Totals {
         self.series = 0;
         for resource in resources.values_mut() {
             for table in [&mut resource.calls, &mut resource.durations, &mut resource.events] {
-                table.sent(settings.series_age_max, now);
+                table.sent();
+                table.forget(settings.series_age_max, now);
                 self.series += table.len();
             }
         }
@@ -238,11 +247,9 @@ impl Span<'_, '_, '_> {
             (SPAN_NAME, self.item.name()),
             (SPAN_KIND, span_kind_name(self.item.span_kind())),
             (STATUS_CODE, STATUS_CODES.get(code).copied().unwrap_or_default()),
-            ("collector.instance.id", self.instance),
         ];
-        let number = if self.settings.has_instance { 5 } else { 4 };
         let excluded = &self.settings.excluded;
-        all.into_iter().take(number).filter(|(name, _)| !excluded.iter().any(|excluded| excluded == name))
+        all.into_iter().filter(|(name, _)| !excluded.iter().any(|excluded| excluded == name))
     }
 
     fn key(&self, more: &Dimensions, around: &Attributes<'_>) -> Key {
