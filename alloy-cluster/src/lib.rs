@@ -8,6 +8,7 @@
 //! [`bind`] joins a cluster. A [`Worker`] runs a function for each key that this node owns.
 //! [`Swim`] is the same protocol without sockets. A [`Sharder`] ranks the
 //! owners of a key in a [`View`]. [`Handover`] moves keys and their state when the owners change.
+//! [`Backlogs`] keeps the results of a key in order if its last owner has not delivered them yet.
 //!
 //! A node that no longer hears any other node takes over no keys for
 //! [`Timing::isolation_patience`]. With a [`Hint`] of the last view, the same protection applies
@@ -30,6 +31,7 @@ mod ring;
 mod assignment;
 mod bounded;
 
+mod backlogs;
 mod handover;
 
 mod swim;
@@ -81,6 +83,7 @@ pub mod testing;
 mod recorded;
 
 pub use assignment::{Assignment, Move};
+pub use backlogs::{Backlog, BacklogStatus, Backlogs};
 pub use config::Timing;
 pub use error::Error;
 pub use event::ClusterEvent;

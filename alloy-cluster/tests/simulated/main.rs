@@ -1,5 +1,6 @@
 //! Clusters on a simulated network in virtual time: no sockets, no sleeps, every run the same for its seed.
 
+mod backlogs;
 mod bounded;
 mod foca_refuted_suspicion;
 mod handover;

@@ -1,0 +1,395 @@
+//! [`Backlogs`]: the backlogs of all members, and how long each is awaited.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::backlog::Backlog;
+use super::peers::Peers;
+use super::wire::{self, Absent, Message, Revision};
+use crate::{Key, NodeName, View};
+
+/// The time after its start in which a node that sees no other member sends nothing, because it may still be joining.
+const JOIN_PATIENCE: Duration = Duration::from_secs(2);
+/// The longest time after its start that a node waits for the reports of the members.
+const START_PATIENCE: Duration = Duration::from_secs(10);
+/// The longest delay of a report in which only the numbers for people have changed.
+const COUNTS_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest wait for a living member that delivers nothing.
+const STUCK_PATIENCE_MIN: Duration = Duration::from_secs(60);
+/// The longest wait that can be configured. It keeps the sums of times from overflowing.
+const WAIT_MAX: Duration = Duration::from_secs(30 * 86_400);
+/// The time for which an absent member is still listed after the wait for it.
+const LISTED_FOR: Duration = Duration::from_secs(3600);
+/// The most absent members that are kept. Those without a backlog are forgotten first.
+const ABSENT_MAX: usize = 256;
+
+/// The backlogs that the members have for one destination, such as a database that takes the data of a key only in
+/// the order of its times. There is one instance per node and destination, for the life of the process.
+///
+/// The caller reports its own backlog with [`set_own`](Backlogs::set_own) whenever it falls behind, and asks
+/// [`may_send`](Backlogs::may_send) for each record. If it has undelivered data of a key that it gives up, it calls
+/// [`announce`](Backlogs::announce), and waits for [`is_announced`](Backlogs::is_announced) before it calls
+/// [`Handover::handle_stopped`](crate::Handover::handle_stopped).
+///
+/// # Promises
+/// 1. A record is not sent while another member is known to have an older one of the same key. The oldest record of a
+///    key can always be sent, and other keys do not wait.
+/// 2. A member that is gone is awaited for `wait`, also by members that start later. If it had no backlog, nothing
+///    waits.
+/// 3. A living member is awaited until it has delivered nothing for twice that time, and at least a minute, while the
+///    destination took this node's data.
+///
+/// Members that speak only version 2 of the protocol neither report nor wait.
+pub struct Backlogs {
+    me: NodeName,
+    wait: Duration,
+    view: Arc<View>,
+    /// `None` until the caller knows it.
+    own: Option<Backlog>,
+    revision: Revision,
+    /// The sequence number at the last call of `announce`.
+    announced: u64,
+    peers: Peers,
+    others: BTreeMap<NodeName, Other>,
+    /// Grows with each change that is worth saving.
+    changes: u64,
+    /// The start of this node, until it knows the backlogs of the members.
+    starting_since: Option<Instant>,
+    delivering_since: Option<Instant>,
+    outgoing: VecDeque<(NodeName, Bytes)>,
+}
+
+/// The last report of another member.
+struct Other {
+    revision: Revision,
+    backlog: Backlog,
+    presence: Presence,
+    is_awaited: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Presence {
+    Present { delivered_at: Instant },
+    Absent { awaited_until: Instant, kept_until: Instant },
+}
+
+/// Another member that has a backlog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BacklogStatus {
+    /// The member.
+    pub name: NodeName,
+    /// The number of its undelivered records.
+    pub records: u64,
+    /// True if the member is not in the view: its records are on its disk, or lost.
+    pub is_gone: bool,
+    /// True if newer records of its keys wait for it.
+    pub is_awaited: bool,
+    /// True if the wait for it is over.
+    pub is_overdue: bool,
+}
+
+impl Backlogs {
+    /// Creates the backlogs of a node that has just started. `wait` is the longest wait for a member that is gone, at
+    /// most 30 days.
+    pub fn new(now: Instant, me: NodeName, wait: Duration) -> Self {
+        Backlogs {
+            me,
+            wait: wait.min(WAIT_MAX),
+            view: Arc::new(View::new(0, Vec::new())),
+            own: None,
+            revision: Revision { incarnation: 0, sequence: 1 },
+            announced: 0,
+            peers: Peers::new(now),
+            others: BTreeMap::new(),
+            changes: 0,
+            starting_since: Some(now),
+            delivering_since: None,
+            outgoing: VecDeque::new(),
+        }
+    }
+
+    /// Returns the answer to a message about a destination that this node does not have, if it needs one.
+    pub fn answer_without_destination(message: &[u8]) -> Option<Bytes> {
+        matches!(Message::decode(message), Ok(Message::Report { .. }))
+            .then(|| Message::NoDestination.encode())
+    }
+
+    /// Sets the current view of the cluster.
+    pub fn set_view(&mut self, now: Instant, view: Arc<View>) {
+        if Arc::ptr_eq(&view, &self.view) {
+            return;
+        }
+        self.view = view;
+        self.peers.follow(now, &self.view, &self.me);
+        if let Some(me) = self.view.member(&self.me)
+            && me.node.incarnation != self.revision.incarnation
+        {
+            self.revision.incarnation = me.node.incarnation;
+            self.report_by(now);
+        }
+        self.review(now);
+    }
+
+    /// Sets this node's backlog. Until the first call, the members assume the one that it had before its restart.
+    pub fn set_own(&mut self, now: Instant, backlog: Backlog) {
+        let due = match &self.own {
+            Some(own) if *own == backlog => return,
+            Some(own) if own.oldest == backlog.oldest && own.is_empty() == backlog.is_empty() => {
+                now + COUNTS_INTERVAL
+            }
+            _ => self.peers.next_report,
+        };
+        self.own = Some(backlog);
+        self.report_by(due);
+    }
+
+    /// Sets whether the destination has taken this node's last request.
+    pub fn set_delivering(&mut self, now: Instant, is_delivering: bool) {
+        self.delivering_since = is_delivering.then(|| self.delivering_since.unwrap_or(now));
+    }
+
+    /// Sends this node's backlog without delay to the members that lack it.
+    pub fn announce(&mut self, now: Instant) {
+        self.announced = self.revision.sequence;
+        self.peers.next_report = now;
+        self.peers.schedule(self.announced, now);
+    }
+
+    /// Returns true if all members have the backlog of the last call of [`announce`](Backlogs::announce).
+    pub fn is_announced(&self) -> bool {
+        self.peers.have_received(self.announced)
+    }
+
+    /// Returns false while a node that has just started waits for the reports of the members, for at most 10 s.
+    pub fn is_ready(&self) -> bool {
+        self.starting_since.is_none()
+    }
+
+    /// Returns true if this node may send its record of the key with this time.
+    pub fn may_send(&self, key: Key, time: u64) -> bool {
+        self.is_ready()
+            && !self.others.values().any(|other| other.is_awaited && other.backlog.precedes(key, time))
+    }
+
+    /// Returns true if the member is in the view and has this destination, too.
+    pub fn has_destination(&self, name: &NodeName) -> bool {
+        self.peers.has_destination(name)
+    }
+
+    /// Returns the other members that have a backlog. One that is gone is listed until an hour after the wait for it.
+    pub fn statuses(&self) -> impl Iterator<Item = BacklogStatus> {
+        self.others.iter().filter(|(_, other)| !other.backlog.is_empty()).map(|(name, other)| BacklogStatus {
+            name: name.clone(),
+            records: other.backlog.records,
+            is_gone: self.view.member(name).is_none(),
+            is_awaited: other.is_awaited && !other.backlog.oldest.is_empty(),
+            is_overdue: !other.is_awaited,
+        })
+    }
+
+    /// Processes a message that a peer returned from [`poll_message`](Backlogs::poll_message). Late, duplicate,
+    /// reordered and damaged messages are safe. Messages from nodes that are not in the view are ignored.
+    pub fn handle_message(&mut self, now: Instant, from: &NodeName, message: &[u8]) {
+        let Some(node) = self.view.member(from).map(|member| member.node.clone()) else { return };
+        match Message::decode(message) {
+            Ok(Message::Report { revision, own, absent }) if revision.incarnation == node.incarnation => {
+                self.outgoing.push_back((from.clone(), Message::Received(revision).encode()));
+                self.peers.handle_report(now, &node, own.is_some());
+                if let Some(backlog) = own {
+                    self.keep_own_report(now, from, revision, backlog);
+                }
+                for member in absent {
+                    self.keep_absent(now, member);
+                }
+            }
+            Ok(Message::Received(revision)) if revision.incarnation == self.revision.incarnation => {
+                self.peers.handle_received(from, revision.sequence, self.revision.sequence);
+            }
+            Ok(Message::NoDestination) => self.peers.handle_no_destination(from),
+            // The sender repeats a report until it is received.
+            Ok(_) | Err(_) => {}
+        }
+        self.review(now);
+    }
+
+    /// Does all work that is due at `now`.
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.review(now);
+        let due = self.peers.take_due(now);
+        if due.is_empty() {
+            return;
+        }
+        let gone = self.others.iter().filter(|(_, other)| matches!(other.presence, Presence::Absent { .. }));
+        let absent = gone.map(|(name, other)| self.as_absent(now, name, other)).collect();
+        let report = Message::Report { revision: self.revision, own: self.own.clone(), absent }.encode();
+        self.peers.handle_sent(now, report.len() * due.len());
+        self.outgoing.extend(due.into_iter().map(|name| (name, report.clone())));
+    }
+
+    /// Returns the time at which [`handle_timeout`](Backlogs::handle_timeout) has to be called next.
+    pub fn poll_deadline(&self) -> Option<Instant> {
+        let others = self.others.values().filter_map(|other| match other.presence {
+            _ if other.is_awaited && !other.backlog.is_empty() => self.awaited_until(other.presence),
+            Presence::Absent { kept_until, .. } => Some(kept_until),
+            Presence::Present { .. } => None,
+        });
+        others.chain(self.peers.deadline()).chain(self.ready_at()).min()
+    }
+
+    /// Returns the next message to send, with its receiver.
+    pub fn poll_message(&mut self) -> Option<(NodeName, Bytes)> {
+        self.outgoing.pop_front()
+    }
+
+    /// Returns a number that changes whenever [`save`](Backlogs::save) should be called again.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// Returns the backlogs of the other members. A caller that keeps them on its disk and passes them to
+    /// [`restore`](Backlogs::restore) keeps the order over a restart of all members.
+    pub fn save(&self, now: Instant) -> Bytes {
+        let behind = self.others.iter().filter(|(_, other)| !other.backlog.is_empty());
+        wire::encode_saved(behind.map(|(name, other)| self.as_absent(now, name, other)).collect())
+    }
+
+    /// Takes the result of [`save`](Backlogs::save) from before a restart. The time in between does not count as
+    /// waiting. A damaged state is ignored.
+    pub fn restore(&mut self, now: Instant, saved: &[u8]) {
+        for member in wire::decode_saved(saved) {
+            self.keep_absent(now, member);
+        }
+        self.review(now);
+    }
+
+    fn report_by(&mut self, due: Instant) {
+        self.revision.sequence += 1;
+        self.peers.schedule(self.revision.sequence, due);
+    }
+
+    /// Keeps the backlog that a member has reported itself.
+    fn keep_own_report(&mut self, now: Instant, from: &NodeName, revision: Revision, backlog: Backlog) {
+        let mut presence = Presence::Present { delivered_at: now };
+        let before = self.others.get(from);
+        if let Some(before) = before.filter(|before| before.revision.incarnation == revision.incarnation) {
+            if before.revision > revision {
+                return;
+            }
+            if before.backlog.delivered == backlog.delivered && !before.backlog.is_empty() {
+                presence = before.presence;
+            }
+        }
+        if !(backlog.is_empty() && before.is_none_or(|before| before.backlog.is_empty())) {
+            self.changes += 1;
+        }
+        self.others.insert(from.clone(), Other { revision, backlog, presence, is_awaited: true });
+    }
+
+    /// Keeps the backlog of a member that is gone for another node, or was saved before a restart.
+    fn keep_absent(&mut self, now: Instant, member: Absent) {
+        let Absent { name, revision, awaited_for, kept_for, backlog } = member;
+        let until = now + awaited_for.min(self.wait);
+        match self.others.get_mut(&name) {
+            _ if name == self.me => {}
+            Some(known) if known.revision >= revision => {
+                if let Presence::Absent { awaited_until, .. } = &mut known.presence
+                    && known.revision == revision
+                {
+                    *awaited_until = until.min(*awaited_until);
+                }
+            }
+            // The clock was set back between two starts of the member, or this node's view is about to change.
+            Some(Other { revision: known, presence: Presence::Present { .. }, .. })
+                if known.incarnation != revision.incarnation => {}
+            _ => {
+                let kept_until = now + kept_for.min(self.wait + LISTED_FOR);
+                let presence = Presence::Absent { awaited_until: until, kept_until };
+                self.others.insert(name, Other { revision, backlog, presence, is_awaited: true });
+                self.changes += 1;
+            }
+        }
+    }
+
+    fn as_absent(&self, now: Instant, name: &NodeName, other: &Other) -> Absent {
+        let (awaited_for, kept_for) = match other.presence {
+            Presence::Present { .. } => (self.wait, self.wait + LISTED_FOR),
+            Presence::Absent { awaited_until, kept_until } => {
+                (awaited_until.saturating_duration_since(now), kept_until.saturating_duration_since(now))
+            }
+        };
+        let backlog = match other.is_awaited {
+            true => other.backlog.clone(),
+            false => Backlog::new([], other.backlog.records, other.backlog.delivered),
+        };
+        Absent { name: name.clone(), revision: other.revision, awaited_for, kept_for, backlog }
+    }
+
+    /// Finds the members that have gone or returned, and those that are not awaited any longer.
+    fn review(&mut self, now: Instant) {
+        let mut others = std::mem::take(&mut self.others);
+        let mut has_lost_a_backlog = false;
+        for (name, other) in &mut others {
+            let incarnation = self.view.member(name).map(|member| member.node.incarnation);
+            match (other.presence, incarnation == Some(other.revision.incarnation)) {
+                (Presence::Absent { .. }, true) => other.presence = Presence::Present { delivered_at: now },
+                (Presence::Present { .. }, false) => {
+                    let awaited_until = now + self.wait;
+                    other.presence =
+                        Presence::Absent { awaited_until, kept_until: awaited_until + LISTED_FOR };
+                    has_lost_a_backlog |= !other.backlog.is_empty();
+                }
+                _ => {}
+            }
+            let is_awaited = self.awaited_until(other.presence).is_none_or(|until| now < until);
+            self.changes += u64::from(is_awaited != other.is_awaited && !other.backlog.is_empty());
+            other.is_awaited = is_awaited;
+        }
+        self.others = others;
+        self.forget(now);
+        if has_lost_a_backlog {
+            // A member that has just started may not have had a report of the one that is gone.
+            self.report_by(self.peers.next_report);
+        }
+        let has_heard_all = !self.peers.is_empty() && self.peers.have_answered();
+        if has_heard_all || self.ready_at().is_some_and(|at| at <= now) {
+            self.starting_since = None;
+        }
+    }
+
+    fn forget(&mut self, now: Instant) {
+        let mut absent = Vec::new();
+        for (name, other) in &self.others {
+            if let Presence::Absent { kept_until, .. } = other.presence {
+                absent.push((kept_until > now, !other.backlog.is_empty(), kept_until, name.clone()));
+            }
+        }
+        absent.sort_unstable();
+        let too_many = absent.len().saturating_sub(ABSENT_MAX);
+        for (index, (is_kept, has_backlog, _, name)) in absent.into_iter().enumerate() {
+            if !is_kept || index < too_many {
+                self.others.remove(&name);
+                self.changes += u64::from(has_backlog);
+            }
+        }
+    }
+
+    /// Returns the end of the wait for a member, or `None` if there is none in sight.
+    fn awaited_until(&self, presence: Presence) -> Option<Instant> {
+        match presence {
+            // The member may itself be waiting for one that is gone, so its time is longer.
+            Presence::Present { delivered_at } => {
+                Some(delivered_at.max(self.delivering_since?) + STUCK_PATIENCE_MIN.max(2 * self.wait))
+            }
+            Presence::Absent { awaited_until, .. } => Some(awaited_until),
+        }
+    }
+
+    /// Returns the time at which a node that is starting goes on without further reports.
+    fn ready_at(&self) -> Option<Instant> {
+        Some(self.starting_since? + if self.peers.is_empty() { JOIN_PATIENCE } else { START_PATIENCE })
+    }
+}

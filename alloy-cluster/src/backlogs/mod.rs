@@ -1,0 +1,24 @@
+//! The order of a key's data across members. A new owner works on a key at once, but sends its results only after
+//! the earlier owners have sent theirs. This module does no I/O.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `backlog.rs` | [`Backlog`]: the undelivered data of one member |
+//! | `machine.rs` | [`Backlogs`]: the backlogs of all members, and how long each is awaited |
+//! | `peers.rs` | which members have this node's last report, and when it is sent again |
+//! | `wire.rs` | the byte format of the messages and of the saved state |
+//!
+//! ```text
+//!   old owner                               new owner
+//!   key 7: data since 10:00  -- report -->  has data of 10:05 for key 7: holds it
+//!   delivers its data
+//!   key 7: nothing           -- report -->  sends it
+//! ```
+
+mod backlog;
+mod machine;
+mod peers;
+mod wire;
+
+pub use backlog::Backlog;
+pub use machine::{BacklogStatus, Backlogs};
