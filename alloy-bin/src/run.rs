@@ -10,7 +10,7 @@ use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::RunFlags;
+use crate::cli::{ClusterWaits, RunFlags};
 use crate::components::registrations;
 use crate::graph::{Checked, Hints, Host, LOOK_EVERY, Settings, watch};
 use crate::http_client;
@@ -32,17 +32,21 @@ const REPEATS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the agent until it is asked to stop.
 pub fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
+    run_with(flags, ClusterWaits::default())
+}
+
+pub(crate) fn run_with(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(flags));
+    let result = runtime.block_on(serve(flags, waits));
     // A hanging disk must not keep the process alive: all important data has been synced by now.
     runtime.shutdown_timeout(Duration::from_secs(1));
     result
 }
 
-async fn serve(flags: RunFlags) -> anyhow::Result<ExitCode> {
+async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::new()?;
 
     // 1. Check everything that can be checked without changing anything.
@@ -62,6 +66,7 @@ async fn serve(flags: RunFlags) -> anyhow::Result<ExitCode> {
     flags.limit_logs()?;
     let cluster = flags.cluster.clone().with_storage(&flags.storage);
     let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, address).await?;
+    ownership.set_backlog_wait(waits.backlog_wait);
 
     // 3. Create the components, and the server that shows them.
     let (storage, cluster_name) = (flags.storage.clone(), flags.cluster.name.clone());
@@ -143,7 +148,7 @@ async fn serve(flags: RunFlags) -> anyhow::Result<ExitCode> {
     tokio::spawn(manager.clone().watchdog());
     tracing::info!(%address, node = ownership.me(), config = %flags.config.display(), "the agent is running");
 
-    // 5. Stop: hand over the keys, stop each component before those it sends to, and leave the cluster.
+    // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
     let signal = loop {
         match signals.next().await {
             Asked::Stop(signal) => break signal,
@@ -157,12 +162,15 @@ async fn serve(flags: RunFlags) -> anyhow::Result<ExitCode> {
     tracing::info!(signal, "stopping");
     manager.tell("STOPPING=1");
     state.ready.store(false, Ordering::Relaxed);
+    ownership.begin_leaving(tokio::time::Instant::now() + waits.leave_timeout);
+    let mut undelivered_records = None;
     let handing_over = async {
         if !ownership.hand_over(HAND_OVER_PATIENCE).await {
             tracing::warn!(patience = ?HAND_OVER_PATIENCE, "not all keys were claimed in time; the others take them over from the copies");
         }
         stop_graph.cancel();
         let _ = running.await;
+        undelivered_records = Some(ownership.logs_finished().await);
         ownership.leave().await;
     };
     tokio::select! {
@@ -174,7 +182,14 @@ async fn serve(flags: RunFlags) -> anyhow::Result<ExitCode> {
     let _ = (member.await, serving.await);
     telling.abort();
     logs.tell_repeats();
-    tracing::info!("stopped");
+    match undelivered_records {
+        Some(undelivered_records @ 1..) => tracing::warn!(
+            undelivered_records,
+            storage = %flags.storage.display(),
+            "stopped; undelivered data stays on the volume until the next start"
+        ),
+        _ => tracing::info!("stopped"),
+    }
     Ok(ExitCode::SUCCESS)
 }
 

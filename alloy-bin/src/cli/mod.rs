@@ -23,6 +23,7 @@ mod table;
 mod validate;
 
 pub use left_out::LeftOut;
+pub(crate) use run::ClusterWaits;
 pub use run::RunFlags;
 
 use std::ffi::OsString;
@@ -62,7 +63,12 @@ Exit codes:
 enum Command {
     /// Runs the agent.
     #[command(after_help = run::AFTER_HELP)]
-    Run(Box<RunFlags>),
+    Run {
+        #[command(flatten)]
+        flags: Box<RunFlags>,
+        #[command(flatten)]
+        waits: ClusterWaits,
+    },
     /// Checks configurations and reports all errors, without running anything.
     #[command(after_help = validate::AFTER_HELP)]
     Validate(validate::Flags),
@@ -101,7 +107,7 @@ fn parse(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<Cli, clap
     let matches = command().try_get_matches_from(arguments)?;
     let shown = flags_shown(&matches);
     let mut cli = Cli::from_arg_matches(&matches)?;
-    if let Command::Run(flags) = &mut cli.command {
+    if let Command::Run { flags, .. } = &mut cli.command {
         flags.shown = shown;
     }
     Ok(cli)
@@ -118,7 +124,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         }
     };
     let result = match cli.command {
-        Command::Run(flags) => crate::run::run(*flags),
+        Command::Run { flags, waits } => crate::run::run_with(*flags, waits),
         Command::Validate(flags) => validate::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),

@@ -1,11 +1,13 @@
 //! The flags of `alloy run`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 
+use crate::config::parse_duration;
 use crate::outbox::{self, MaxSize};
-use crate::ownership::ClusterFlags;
+use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
 
 use super::left_out::LeftOut;
 
@@ -16,7 +18,7 @@ Examples:
   alloy run config.alloy --cluster.enabled --cluster.join-addresses=alloy-0,alloy-1,alloy-2
 
 Signals:
-  SIGTERM, SIGINT  hand the targets over to other members, send the accepted data, and stop; a second signal stops at once
+  SIGTERM, SIGINT  send the accepted data, hand the rest and the targets to other members, and stop; a second signal stops at once
   SIGHUP           load the configuration again
 
 Environment:
@@ -54,6 +56,31 @@ pub struct RunFlags {
     /// Each flag with its value, as the pages show it.
     #[arg(skip)]
     pub shown: Vec<String>,
+}
+
+/// The flags of `alloy run` that limit how long members wait for each other. They are apart from [`RunFlags`] because
+/// a further field there would break programs that create it.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct ClusterWaits {
+    /// The longest time that newer samples of a series wait for a member that is gone and had older ones.
+    #[arg(long = "cluster.backlog-wait", value_name = "DURATION", default_value = "5m", value_parser = duration)]
+    pub(crate) backlog_wait: Duration,
+    /// The time from SIGTERM in which a member sends its logs or hands them to other members.
+    #[arg(long = "cluster.leave-timeout", value_name = "DURATION", default_value = "25s", value_parser = duration)]
+    pub(crate) leave_timeout: Duration,
+}
+
+impl Default for ClusterWaits {
+    fn default() -> Self {
+        ClusterWaits { backlog_wait: BACKLOG_WAIT, leave_timeout: Duration::from_secs(25) }
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    let found = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text) };
+    found
+        .filter(|found| *found <= Duration::from_hours(24 * 30))
+        .ok_or("expected a duration such as 30s or 5m, at most 720h")
 }
 
 impl RunFlags {

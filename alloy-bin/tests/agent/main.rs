@@ -13,6 +13,7 @@ mod every_component;
 mod fallback;
 mod fuzz_seeds;
 mod http_block;
+mod leaving;
 mod operating;
 mod otlp;
 mod own_metrics;

@@ -15,7 +15,7 @@ use alloy_component::http_client::HttpClient;
 use alloy_formats::telemetry::Work;
 
 /// The header that names the tenant that owns the data.
-const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
+pub(super) const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
 /// Maximum number of bytes that are read of an answer. Loki and Mimir first list the data that they
 /// refuse, and give the reason at the end.

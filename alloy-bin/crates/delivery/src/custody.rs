@@ -1,7 +1,8 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
-//! disk: the thread in `keeper.rs` does. `custody/reading.rs` reads records, and `custody/records.rs`
-//! makes records of pieces, and pieces of records.
+//! disk: the thread in `keeper.rs` does. `custody/accepting.rs` stores records, `custody/reading.rs`
+//! reads them, and `custody/records.rs` makes records of pieces, and pieces of records.
 
+mod accepting;
 mod reading;
 mod records;
 
@@ -19,12 +20,13 @@ use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::accepting::first_group;
 use super::bases::{self, Bases};
 use super::budget;
-use super::figures::{Figures, add};
-use super::keeper::{Keeper, Round};
+use super::figures::Figures;
+use super::keeper::Keeper;
 use super::options::WithPoints;
-use super::{Error, LogLimits, LogState, Piece};
+use super::{LogLimits, LogState, Options};
 use alloy_formats::telemetry::Page;
 
 /// The name of the consumer that stands for the endpoint.
@@ -46,15 +48,8 @@ const RELEASE_LOOK: Duration = Duration::from_millis(1);
 /// The longest wait for the release of a log that is dropped without `close`. The last sync of a
 /// working disk takes less time.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
-/// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
-/// accepts data in turns.
-const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
 /// The shortest time between two log lines about refused data.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
-/// The error text of a log that has failed.
-const FAILED: &str = "the folder of the log is gone; the agent must be started again";
-/// The error text of a log that is closed.
-const CLOSED: &str = "the log is closed";
 
 /// The log of one endpoint.
 pub(super) struct Custody {
@@ -77,14 +72,16 @@ pub(super) struct Custody {
     refusal_said: Said,
     /// The time and the reason of the last refusal, until the log takes data again.
     refusal: watch::Sender<Option<(Instant, String)>>,
+    /// The position up to which the log was released when it last refused data.
+    released_at_refusal: Mutex<Option<Position>>,
     /// Limits the log lines about data that the endpoint refuses.
     pub(super) rejection_said: Said,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
-    figures: Figures,
+    figures: Arc<Figures>,
     /// The log's share of the disk space for all logs. This field comes after the log, so that the
-    /// log is dropped before its share is given to the other logs.
-    _share: budget::Share,
+    /// log is dropped before its share is given to the other logs. An adopted log has none of its own.
+    _share: Option<budget::Share>,
 }
 
 /// The time of the last log line about a state that can last for hours.
@@ -127,6 +124,30 @@ impl Custody {
         with_points: Option<WithPoints>,
     ) -> anyhow::Result<Self> {
         let share = budget::join(&wal, limits)?;
+        let mut custody = Custody::start(wal, directory, name, limits, with_points)?;
+        custody._share = Some(share);
+        Ok(custody)
+    }
+
+    /// Opens or creates an adopted log. It has the counters of the endpoint's own log.
+    pub(super) fn open_adopted(options: &Options, own: &Custody) -> anyhow::Result<Self> {
+        let Options { directory, endpoint, log: limits, batching, .. } = options;
+        let of = || format!("cannot open the log {}", directory.display());
+        let with_points = batching.form.with_points;
+        let log = open_log(directory, &endpoint.name, limits, with_points.is_some()).with_context(of)?;
+        let mut custody =
+            Custody::start(log, directory, &endpoint.name, limits, with_points).with_context(of)?;
+        custody.figures = own.figures.clone();
+        Ok(custody)
+    }
+
+    fn start(
+        wal: Arc<Log>,
+        directory: &Path,
+        name: &str,
+        limits: &LogLimits,
+        with_points: Option<WithPoints>,
+    ) -> anyhow::Result<Self> {
         let consumer = wal.consumer(CONSUMER, Start::Oldest)?;
         let dropped_before = wal.cursor(consumer)?.dropped;
         let bases = match with_points {
@@ -159,10 +180,11 @@ impl Custody {
             ended,
             refusal_said: Said::default(),
             refusal: watch::Sender::new(None),
+            released_at_refusal: Mutex::default(),
             rejection_said: Said::default(),
             batch_bytes: limits.batch_bytes(),
-            figures: Figures::default(),
-            _share: share,
+            figures: Arc::default(),
+            _share: None,
         })
     }
 
@@ -180,86 +202,6 @@ impl Custody {
 
     pub(super) fn figures(&self) -> &Figures {
         &self.figures
-    }
-
-    /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one
-    /// batch of the log are stored group by group: if a group after the first is refused, its items
-    /// are counted and lost, since the source cannot take back a part.
-    pub(super) async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
-        let items = |pieces: &[Piece]| pieces.iter().map(|piece| u64::from(piece.items)).sum::<u64>();
-        let mut rest = pieces;
-        while !rest.is_empty() {
-            let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
-            let accepted = async {
-                let (end, round) = self.append(group)?;
-                self.written(end, &round).await
-            };
-            if let Err(error) = accepted.await {
-                self.refused(items(rest), &error);
-                return if rest.len() == pieces.len() { Err(error) } else { Ok(()) };
-            }
-            add(&self.figures.accepted_items, items(group));
-            self.refusal.send_if_modified(|refusal| {
-                refusal.take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY).is_some()
-            });
-            let newest_ms = group.iter().map(|piece| piece.newest_ms).max().unwrap_or(i64::MIN);
-            self.figures.newest_accepted_ms.fetch_max(newest_ms, Ordering::Relaxed);
-            rest = behind;
-        }
-        Ok(())
-    }
-
-    /// Counts the refused items, and logs this only from time to time: a full log refuses and
-    /// accepts data in turns, for hours. Errors of the disk are logged by the keeper.
-    fn refused(&self, items: u64, error: &Error) {
-        add(&self.figures.refused_items, items);
-        self.refusal
-            .send_if_modified(|refusal| refusal.replace((Instant::now(), error.to_string())).is_none());
-        if self.keeper.trouble().is_none() && self.refusal_said.is_due() {
-            let refused_items = self.figures.refused_items.load(Ordering::Relaxed);
-            tracing::warn!(
-                endpoint = self.keeper.endpoint(),
-                reason = %error,
-                refused_items,
-                "the log refuses data"
-            );
-        }
-    }
-
-    /// Stages the pieces. Returns the position after the last one, and the round that knows whether
-    /// they are withdrawn.
-    pub(super) fn append(&self, pieces: &[Piece]) -> Result<(Position, Arc<Round>), Error> {
-        if self.ended.is_cancelled() {
-            return Err(Error::Failed(CLOSED.to_owned()));
-        }
-        match self.keeper.stage(|round| self.stage(pieces, round)).map_err(Error::Full)? {
-            (Ok(positions), round) => Ok((positions.end, round)),
-            (Err(error), _) if error.is_full() => {
-                self.make_room();
-                Err(Error::Full(error.to_string()))
-            }
-            (Err(error), _) => Err(Error::Failed(error.to_string())),
-        }
-    }
-
-    /// Waits until all records before `end` are in the file. Records that were staged after the
-    /// thread's last write are refused, since they are only in memory. Records that the disk did
-    /// not take in time are refused too.
-    pub(super) async fn written(&self, end: Position, round: &Round) -> Result<(), Error> {
-        let written = tokio::select! {
-            biased;
-            () = round.ended() => Ok(()),
-            reached = self.reached(end, |watermarks| watermarks.written) => match reached {
-                true => Ok(()),
-                false => Err(Error::Failed(FAILED.to_owned())),
-            },
-            () = self.ended.cancelled() => match self.wal.watermarks().written {
-                written if written >= end => Ok(()),
-                _ => Err(Error::Failed(CLOSED.to_owned())),
-            },
-        };
-        // This check comes last: after a withdrawal, the positions may belong to other records.
-        round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
     }
 
     /// Waits until all accepted records are synced. If they cannot be synced, because the log has
@@ -310,6 +252,20 @@ impl Custody {
         self.wal.next_unacknowledged(self.consumer, position).expect("the consumer lives as long as its log")
     }
 
+    pub(super) fn is_delivered(&self, position: Position) -> bool {
+        self.next_to_send(position) != position
+    }
+
+    /// True if all records are acknowledged.
+    pub(super) fn is_empty(&self) -> bool {
+        self.next_to_send(0) >= self.written_end()
+    }
+
+    /// True if the log accepts an acknowledgement of this record: it is not too far from the oldest one.
+    pub(super) fn is_in_window(&self, position: Position) -> bool {
+        position < self.next_to_send(0) + self.wal.options().window
+    }
+
     /// Acknowledges a record that the endpoint has taken or permanently refused.
     pub(super) fn acknowledge(&self, position: Position) {
         self.acknowledge_all(position..position + 1);
@@ -350,9 +306,9 @@ impl Custody {
         self.acknowledged.send_replace(());
     }
 
-    /// Writes the metrics of the log, and whether its disk can be written.
-    pub(super) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        self.state().collect(page, labels);
+    /// Writes the metrics of `state`, and whether the log's disk can be written.
+    pub(super) fn collect(&self, state: LogState, page: &mut Page, labels: &[(&str, &str)]) {
+        state.collect(page, labels);
         page.gauge(
             "alloy_wal_unwritable",
             "1: the log cannot be written, as its disk is full, read-only or fails, and new data is refused.",
@@ -425,16 +381,6 @@ async fn finished(note: &mut Option<tokio::task::JoinHandle<()>>) {
         let _ = writing.await;
         *note = None;
     }
-}
-
-/// Number of pieces that go into the next batch: as many as fit, and at least one.
-pub(super) fn first_group(pieces: &[Piece], batch_bytes: usize) -> usize {
-    let mut bytes = 0;
-    let fits = |piece: &&Piece| {
-        bytes += piece.body.len();
-        bytes <= batch_bytes
-    };
-    pieces.iter().take_while(fits).count().max(1)
 }
 
 fn open_log(

@@ -17,8 +17,9 @@ use super::lane::Pending;
 use super::options::{Form, Options};
 use super::request::{self, Request};
 use super::tenants::Tenants;
-use super::{Clearance, Rejection};
+use super::{Clearance, Piece, Rejection};
 use alloy_formats::compress;
+use alloy_formats::telemetry::is_shared_lane;
 
 /// Number of consecutive failures after which a large request with the answer 429 is sent in
 /// halves: it may exceed the endpoint's burst limit, and no wait can change that.
@@ -95,10 +96,15 @@ impl Delivery {
         let mut refused = Some((batch, 0, refused));
         loop {
             if let Some((part, kept, refused)) = refused.take() {
-                // Halves of a request that is too large are smaller, so splitting ends by itself
-                // and costs no patience.
-                let is_free =
-                    refused.reason == Rejection::TooLarge && is_large(&part, &self.options.batching.form);
+                let is_free = match refused.reason {
+                    // Halves of a request that is too large are smaller, so splitting ends by itself.
+                    Rejection::TooLarge => is_large(&part, &self.options.batching.form),
+                    // Another member has sent some of these scrapes. The others must not be dropped with them.
+                    Rejection::OutOfOrder | Rejection::Duplicate => {
+                        part.len() > 1 && part.iter().any(|pending| is_shared_lane(pending.piece.lane))
+                    }
+                    _ => false,
+                };
                 if let Err(part) = apart.refused(part, kept, is_free, &self.options.batching.form) {
                     self.give_up(&part, &refused);
                 }
@@ -341,9 +347,20 @@ impl Delivery {
 
 /// Acknowledges the record, or a part of it: there is nothing more to do for it.
 pub(super) fn done(pending: &Pending, custody: &Custody, clearance: Option<&dyn Clearance>) {
-    let Some(position) = pending.position else { return };
+    if let Some(position) = pending.position {
+        acknowledge(position, &pending.piece, custody, clearance);
+    }
+}
+
+/// Acknowledges a whole record.
+pub(super) fn acknowledge(
+    position: u64,
+    piece: &Piece,
+    custody: &Custody,
+    clearance: Option<&dyn Clearance>,
+) {
     custody.acknowledge(position);
-    if let (Some(clearance), Some(origin)) = (clearance, &pending.piece.origin) {
+    if let (Some(clearance), Some(origin)) = (clearance, &piece.origin) {
         clearance.delivered(origin);
     }
 }

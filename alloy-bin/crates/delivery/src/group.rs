@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Outbox;
 use super::unowned::Unowned;
-use alloy_component::{Health, Removal};
+use alloy_component::ownership::Ownership;
+use alloy_component::{Context, Health, Removal};
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -24,19 +25,32 @@ pub struct Group<X> {
     unowned: Vec<Unowned>,
     health: Health,
     removal: Removal,
+    ownership: Option<Ownership>,
 }
 
 impl<X> Group<X> {
     /// Creates a group of these endpoints, in this order. `unowned` are logs of the component that
     /// belong to none of them.
     pub fn new(members: Vec<(Outbox, X)>, unowned: Vec<Unowned>) -> Self {
-        Group { members, unowned, health: Health::default(), removal: Removal::default() }
+        Group { members, unowned, health: Health::default(), removal: Removal::default(), ownership: None }
     }
 
     /// Sets `health`, which reports the problems that an operator has to look at, and `removal`,
     /// which tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
         Group { health, removal, ..self }
+    }
+
+    /// Does the same as [`Group::of_component`], and connects the endpoints to those that the component has on the
+    /// other members of a cluster. A single endpoint matches the single one of another member, so that its URL can be
+    /// corrected member by member. Several endpoints match by their names.
+    pub fn in_context(self, context: &Context) -> Self {
+        for (outbox, _) in &self.members {
+            let name = if self.members.len() == 1 { "" } else { outbox.name() };
+            outbox.join_cluster(&context.ownership, &format!("{}\n{name}", context.id), &context.storage);
+        }
+        let ownership = Some(context.ownership.clone());
+        Group { ownership, ..self.of_component(context.health.clone(), context.removal.clone()) }
     }
 
     /// The endpoints.
@@ -46,15 +60,29 @@ impl<X> Group<X> {
 
     /// Runs all outboxes until `stop` is cancelled; see [`Outbox::run`]. Meanwhile the component's
     /// health reports the problems that an operator has to look at.
+    ///
+    /// When the whole agent stops, this returns at once, and the agent waits for the outboxes before it ends. So they
+    /// all have the same time, and delay no other component.
     pub async fn run(&self, stop: CancellationToken) {
         let mut reporting = self.report();
-        self.each(|outbox| {
+        let mut running = self.spawn(|outbox| {
             let (stop, removal) = (stop.clone(), self.removal.clone());
             // A component that replaces this one continues with its logs.
             let patience = move || if removal.has_successor() { Duration::ZERO } else { STOP_PATIENCE };
             async move { outbox.run(stop, patience).await }
-        })
-        .await;
+        });
+        stop.run_until_cancelled(wait_for_all(&mut running)).await;
+        let agent = self.ownership.as_ref().filter(|ownership| ownership.leave_deadline().is_some());
+        if let Some(ownership) = agent.filter(|_| !self.removal.has_successor()) {
+            let outboxes: Vec<Outbox> = self.members.iter().map(|(outbox, _)| outbox.clone()).collect();
+            let unowned: u64 = self.unowned.iter().filter(|log| log.is_there()).map(Unowned::records).sum();
+            ownership.finish_logs(async move {
+                wait_for_all(&mut running).await;
+                unowned + outboxes.iter().map(|outbox| outbox.log().lag_records).sum::<u64>()
+            });
+        } else {
+            wait_for_all(&mut running).await;
+        }
         // This waits for the tasks: each of them holds the logs, which must be released before they
         // are opened again.
         reporting.shutdown().await;
@@ -69,7 +97,7 @@ impl<X> Group<X> {
 
     /// Makes all outboxes send their records, for at most the time that a handover can wait.
     pub async fn flush(&self) {
-        self.each(|outbox| async move { outbox.flush(FLUSH_PATIENCE).await }).await;
+        wait_for_all(&mut self.spawn(|outbox| async move { outbox.flush(FLUSH_PATIENCE).await })).await;
     }
 
     /// Keeps the component's health up to date until the returned tasks are dropped.
@@ -89,10 +117,12 @@ impl<X> Group<X> {
                 let mut endpoint = outbox.sender.standing().subscribe();
                 let mut disk = outbox.custody.disk_trouble();
                 let mut refusal = outbox.custody.refusal();
+                let mut gone = outbox.logs.order.gone.subscribe();
                 while let Ok(()) = tokio::select! {
                     changed = endpoint.changed() => changed,
                     changed = disk.changed() => changed,
                     changed = refusal.changed() => changed,
+                    changed = gone.changed() => changed,
                 } {
                     reporter.say();
                 }
@@ -110,13 +140,17 @@ impl<X> Group<X> {
     }
 
     /// Runs `work` for all outboxes at the same time, each in its own task.
-    async fn each<F: Future<Output = ()> + Send + 'static>(&self, work: impl Fn(Outbox) -> F) {
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: impl Fn(Outbox) -> F) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for (outbox, _) in &self.members {
             tasks.spawn(work(outbox.clone()));
         }
-        while tasks.join_next().await.is_some() {}
+        tasks
     }
+}
+
+async fn wait_for_all(tasks: &mut JoinSet<()>) {
+    while tasks.join_next().await.is_some() {}
 }
 
 /// Reports the problems that an operator has to look at.

@@ -157,6 +157,6 @@ impl Journal {
 
     /// Writes the metrics of the log.
     pub fn collect(&self, page: &mut Page) {
-        self.custody.collect(page, &[]);
+        self.custody.collect(self.custody.state(), page, &[]);
     }
 }

@@ -7,6 +7,9 @@
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
 //! | `sender.rs` | reads the log, fills the lanes, acknowledges records |
+//! | `logs.rs` | the logs of one endpoint: its own, and those that it has adopted from members that have left |
+//! | `order.rs` | the order of a lane's records across members and logs |
+//! | `leaving.rs`, `parcel.rs` | a leaving member hands its logs to members that stay; the format for that |
 //! | `lane.rs` | the queue of one request in flight |
 //! | `delivery.rs`, `backoff.rs` | sends a batch of records until each is taken or refused; the back-off |
 //! | `request.rs` | joins records into the body of a request |
@@ -51,10 +54,14 @@ mod group;
 mod journal;
 mod keeper;
 mod lane;
+mod leaving;
+mod logs;
 mod open_logs;
 mod options;
+mod order;
 #[cfg(feature = "otelcol")]
 mod otlp;
+mod parcel;
 mod record;
 mod rejection;
 mod request;
@@ -65,12 +72,15 @@ mod tenants;
 mod tenures;
 mod unowned;
 
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::ConsumeError;
+use alloy_component::ownership::{Ownership, Relay};
 use alloy_formats::telemetry::Page;
 pub use figures::Figures;
 pub use group::Group;
@@ -80,6 +90,7 @@ pub use clearance::{Clear, Clearance};
 pub use block::{EndpointBlock, WalBlock};
 pub use budget::{MaxSize, limit_logs};
 pub use journal::{Found, Journal, Staged};
+pub use open_logs::logs_have_room;
 pub use options::{
     Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options, Retry,
     Splice, WithPoints,
@@ -89,6 +100,8 @@ pub use rejection::Rejection;
 pub use unowned::{Unowned, UnownedLogs};
 
 use custody::Custody;
+use leaving::Leaving;
+use logs::Logs;
 use sender::Sender;
 
 /// The reason why an outbox could not be opened or accepts no data.
@@ -118,12 +131,19 @@ impl Error {
 
 /// The wait before the rest of a batch is offered again to a log that has no room.
 const FULL_WAIT: Duration = Duration::from_millis(250);
+/// The longest wait for answers after the last request was sent.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+/// The longest wait for answers of an endpoint that did not take the last request.
+const AWAY_PATIENCE: Duration = Duration::from_millis(500);
 
 /// One endpoint with its log. Cheap to clone.
 #[derive(Clone)]
 pub struct Outbox {
     custody: Arc<Custody>,
     sender: Arc<Sender>,
+    logs: Arc<Logs>,
+    /// The means to hand the logs to other members, in a cluster.
+    cluster: Arc<OnceLock<(Ownership, Relay)>>,
 }
 
 impl Outbox {
@@ -136,8 +156,20 @@ impl Outbox {
         let custody = Custody::open(&options.directory, &options.endpoint.name, &options.log, with_points)?;
         let custody = Arc::new(custody);
         open_logs::note(&options.directory, Arc::downgrade(&custody));
-        let sender = Arc::new(Sender::new(custody.clone(), options));
-        Ok(Outbox { custody, sender })
+        let logs = Arc::new(Logs::open(Sender::new(custody.clone(), options))?);
+        Ok(Outbox { custody, sender: logs.own.clone(), logs, cluster: Arc::default() })
+    }
+
+    /// Connects the endpoint to those of the other members that have the same `name`, if there is a cluster. What is
+    /// known about their backlogs is kept in `folder`.
+    fn join_cluster(&self, ownership: &Ownership, name: &str, folder: &Path) {
+        let Some(destination) = ownership.destination(name, folder.to_owned()) else { return };
+        for log in self.logs.all() {
+            log.gate.set_destination(Some(destination.clone()));
+        }
+        let relay = ownership.relay(destination.id(), Arc::downgrade(&self.logs) as _);
+        self.cluster.get_or_init(|| (ownership.clone(), relay));
+        self.logs.order.destination.get_or_init(|| destination);
     }
 
     /// Stores the pieces in the log, all or none: when this returns `Ok`, they are in the log's
@@ -145,6 +177,10 @@ impl Outbox {
     /// together they are larger than one batch of the log (half a segment); if a later part is
     /// refused, it is counted as refused and the result is still `Ok`.
     pub async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
+        if let Some(error) = self.logs.lack_of_room().map(Error::Full) {
+            self.custody.refused(pieces.iter().map(|piece| u64::from(piece.items)).sum(), &error);
+            return Err(error);
+        }
         let Some(clearance) = self.sender.clearance() else { return self.custody.accept(pieces).await };
         let origins = || pieces.iter().filter_map(|piece| piece.origin.as_ref());
         // This comes before the write: a record in the log may be delivered before this task
@@ -164,7 +200,7 @@ impl Outbox {
     ///
     /// A piece that is larger than the largest batch of the log is dropped and counted.
     pub async fn accept_all(&self, pieces: &[Piece], mut is_begun: bool) -> Result<(), Error> {
-        let bytes_max = self.sender.log_limits().batch_bytes();
+        let bytes_max = self.sender.options.log.batch_bytes();
         let mut rest = pieces;
         while !rest.is_empty() {
             let (group, behind) = rest.split_at(custody::first_group(rest, bytes_max));
@@ -200,16 +236,78 @@ impl Outbox {
     }
 
     /// Sends the records in the log without waiting for requests to fill up, until they are
-    /// delivered or `patience` is over.
+    /// delivered or `patience` is over. In a cluster, the other members then know which records are left, and send no
+    /// newer ones of the same shared lanes.
     pub async fn flush(&self, patience: Duration) {
-        self.sender.flush(patience).await;
+        let order = &self.logs.order;
+        if order.destination.get().is_none() {
+            self.sender.flush(patience).await;
+            return;
+        }
+        // Waiting for a backlog would only keep the next owner from working.
+        let is_in_vain = self.sender.standing().is_away() || order.is_behind(&self.sender);
+        if !self.sender.flush(if is_in_vain { Duration::ZERO } else { patience }).await {
+            order.fall_behind(&self.sender);
+            order.announce().await;
+        }
     }
 
     /// Sends until `stop` is cancelled, then continues for at most the time that `flush` returns at
-    /// that moment. Records that are left stay in the log for the next start.
+    /// that moment. Records that are left stay in the log for the next start. A member that leaves its cluster hands
+    /// them to another member.
     pub async fn run(&self, stop: CancellationToken, flush: impl Fn() -> Duration) {
-        self.sender.run(stop, flush).await;
-        self.custody.close().await;
+        let work = async move {
+            let own = self.sender.start();
+            self.logs.start().await;
+            self.logs.remove_delivered_until(stop.cancelled()).await;
+            let patience = flush();
+            self.stop(own, patience).await;
+        };
+        let order = async {
+            self.logs.order.run(&self.logs).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = work => {}
+            () = order => {}
+        }
+        self.logs.close().await;
+    }
+
+    /// Sends for at most `patience`, and ends the tasks of all logs.
+    async fn stop(&self, own: sender::Sending, patience: Duration) {
+        let (stopped, leaving) = (Instant::now(), self.leaving());
+        let mut tasks = self.logs.stop_adopting().await;
+        tasks.push(own);
+        match &leaving {
+            Some(leaving) => leaving.send(patience).await,
+            None => self.logs.flush(patience).await,
+        }
+        let answer = if self.sender.standing().is_away() { AWAY_PATIENCE } else { ANSWER_PATIENCE };
+        let deadline = match &leaving {
+            // Another member would send the data of a request that is cut off.
+            Some(leaving) => (Instant::now() + answer).min(leaving.deadline),
+            None => stopped + patience.max(answer),
+        };
+        tasks.iter().for_each(sender::Sending::close);
+        for sending in tasks {
+            sending.finish(deadline).await;
+        }
+        if let Some(leaving) = leaving {
+            self.logs.order.fall_behind(&self.sender);
+            leaving.hand_over().await;
+            self.logs.order.announce().await;
+            leaving.destination.save().await;
+        } else if let Some(destination) = self.logs.order.destination.get() {
+            destination.withdraw_later();
+        }
+    }
+
+    /// Returns the last work on the logs, if this is a member that leaves its cluster.
+    fn leaving(&self) -> Option<Leaving<'_>> {
+        let (ownership, relay) = self.cluster.get()?;
+        let (destination, deadline) = (self.logs.order.destination.get()?, ownership.leave_deadline()?);
+        Some(Leaving { logs: &self.logs, destination, relay, member: ownership.me(), deadline })
     }
 
     /// The endpoint's name, for labels.
@@ -236,8 +334,9 @@ impl Outbox {
     /// Writes the metrics of the log, whether its disk can be written, and whether the endpoint
     /// refuses everything.
     pub fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        self.custody.collect(page, labels);
+        self.custody.collect(self.log(), page, labels);
         self.sender.standing().collect(page, labels);
+        self.logs.order.collect(&self.logs, page, labels);
     }
 
     /// The problems that an operator has to look at; `None` if there are none.
@@ -256,13 +355,14 @@ impl Outbox {
         let refusal = refusal.map(|(_, reason)| format!("new data is refused: {reason}"));
         let outage = self.sender.standing().delay();
         let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the log"));
-        let delays: Vec<String> = refusal.into_iter().chain(outage).collect();
+        let delays: Vec<String> =
+            refusal.into_iter().chain(outage).chain(self.logs.order.describe_gone()).collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))
     }
 
     /// The state of the log: records and bytes not yet delivered, and the limits.
     pub fn log(&self) -> LogState {
-        self.custody.state()
+        self.logs.state()
     }
 }
 

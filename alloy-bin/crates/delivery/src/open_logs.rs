@@ -24,6 +24,12 @@ pub(super) fn is_sibling_open(directory: &Path) -> bool {
     lock().iter().any(|(open, custody)| open.parent() == directory.parent() && custody.strong_count() > 0)
 }
 
+/// Returns false if a log of this process would probably refuse data: it is full, or its disk cannot be written.
+pub fn logs_have_room() -> bool {
+    let open: Vec<_> = lock().iter().filter_map(|(_, custody)| custody.upgrade()).collect();
+    open.iter().all(|custody| custody.has_room())
+}
+
 fn lock() -> MutexGuard<'static, Vec<(PathBuf, Weak<Custody>)>> {
     OPEN.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -140,6 +140,11 @@ impl Piece {
     }
 }
 
+/// Returns the lane of a record without decoding the rest.
+pub(super) fn lane(record: &[u8]) -> Option<u64> {
+    record.get(8..)?.first_chunk().copied().map(u64::from_le_bytes)
+}
+
 /// Encodes the origin. The result is empty if the origin does not fit; the record then has no
 /// origin.
 fn encode_origin(origin: &Origin) -> Vec<u8> {

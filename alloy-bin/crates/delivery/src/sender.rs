@@ -4,20 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use alloy_wal::{Item, Position};
+use alloy_wal::{Item, Position, Record};
 use bytes::Bytes;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::client::Client;
+use super::client::{Client, TENANT};
 use super::custody::Custody;
-use super::delivery::Delivery;
+use super::delivery::{self, Delivery};
 use super::lane::{Lane, Pending};
+use super::order::{Gate, Index};
 use super::standing::Standing;
 use super::tenants::Tenants;
-use super::{Batching, Clearance, LogLimits, Options};
+use super::{Clearance, Options, Piece, record};
+use alloy_formats::telemetry::lane_key;
 
 /// Maximum number of records that are being sent, over all lanes. The log's window is eight times
 /// as large.
@@ -31,43 +33,65 @@ const SHORT_GATHERING: Duration = Duration::from_millis(20);
 /// Number of bytes between two waits from which the next one is shorter.
 const MANY_BYTES: usize = 256 << 10;
 
-/// The longest wait for answers after the last request was sent.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-/// The longest wait for answers of an endpoint that did not take the last request.
-const AWAY_PATIENCE: Duration = Duration::from_millis(500);
+/// The interval at which held records are checked again.
+const HELD_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Reads the log of one endpoint, sends its records and acknowledges them.
+/// Reads one log, sends its records and acknowledges them.
 pub(super) struct Sender {
-    custody: Arc<Custody>,
-    options: Arc<Options>,
-    delivery: Arc<Delivery>,
-    lanes: Arc<Lanes>,
-    url: String,
-}
-
-/// The lanes, and the number of callers that wait until everything is delivered.
-#[derive(Default)]
-struct Lanes {
-    all: Vec<Lane>,
+    pub(super) custody: Arc<Custody>,
+    pub(super) options: Arc<Options>,
+    /// True if the log has the records of a member that has left.
+    pub(super) is_adopted: bool,
+    pub(super) gate: Gate,
+    pub(super) index: AsyncMutex<Index>,
+    delivery: Delivery,
+    lanes: Vec<Lane>,
+    /// The number of callers that wait until everything is delivered.
     hurrying: AtomicUsize,
     /// Notified when such a caller comes.
     hurry: Notify,
+    url: String,
+}
+
+/// The tasks of a sender. They end when this is dropped.
+pub(super) struct Sending {
+    pub(super) log: Arc<Sender>,
+    reading: JoinSet<()>,
+    lanes: JoinSet<()>,
 }
 
 impl Sender {
     pub(super) fn new(custody: Arc<Custody>, options: Arc<Options>) -> Self {
         let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
-        let all = (0..options.batching.lanes.max(1)).map(|_| Lane::default()).collect();
-        let url = options.endpoint.url.to_string();
-        let lanes = Arc::new(Lanes { all, ..Lanes::default() });
+        Sender::with_client(custody, options, Arc::new(client))
+    }
+
+    /// Creates the sender of an adopted log, which uses the connections of this one.
+    pub(super) fn adopted(&self, custody: Custody, options: Options) -> Self {
+        let client = self.delivery.client.clone();
+        Sender { is_adopted: true, ..Sender::with_client(Arc::new(custody), Arc::new(options), client) }
+    }
+
+    fn with_client(custody: Arc<Custody>, options: Arc<Options>, client: Arc<Client>) -> Self {
         let delivery = Delivery {
             custody: custody.clone(),
-            client: Arc::new(client),
+            client,
             options: options.clone(),
             tenants: Tenants::default(),
             closing: CancellationToken::new(),
         };
-        Sender { custody, options, delivery: Arc::new(delivery), lanes, url }
+        Sender {
+            custody,
+            is_adopted: false,
+            gate: Gate::default(),
+            index: AsyncMutex::default(),
+            delivery,
+            lanes: (0..options.batching.lanes.max(1)).map(|_| Lane::default()).collect(),
+            hurrying: AtomicUsize::new(0),
+            hurry: Notify::new(),
+            url: options.endpoint.url.to_string(),
+            options,
+        }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -82,8 +106,9 @@ impl Sender {
         &self.url
     }
 
-    pub(super) fn log_limits(&self) -> &LogLimits {
-        &self.options.log
+    /// Returns the tenant of records that name none.
+    pub(super) fn tenant(&self) -> Option<&str> {
+        self.options.endpoint.headers.get(TENANT)?.to_str().ok()
     }
 
     pub(super) fn standing(&self) -> &Standing {
@@ -95,98 +120,182 @@ impl Sender {
             && !self.custody.figures().newer_refused.load(Ordering::Relaxed)
     }
 
-    /// Sends until `stop` is cancelled. Then sends the remaining records for at most the time that
-    /// `patience` returns at that moment.
-    pub(super) async fn run(&self, stop: CancellationToken, patience: impl Fn() -> Duration) {
-        let (mut reading, mut sending) = (JoinSet::new(), JoinSet::new());
-        for index in 0..self.lanes.all.len() {
-            let (lanes, delivery) = (self.lanes.clone(), self.delivery.clone());
-            sending.spawn(async move { lanes.all[index].run(&delivery, &lanes.hurrying).await });
+    /// Starts to send.
+    pub(super) fn start(self: &Arc<Self>) -> Sending {
+        let (mut reading, mut lanes) = (JoinSet::new(), JoinSet::new());
+        for index in 0..self.lanes.len() {
+            let log = self.clone();
+            lanes.spawn(async move { log.lanes[index].run(&log.delivery, &log.hurrying).await });
         }
-        let (lanes, custody, options) = (self.lanes.clone(), self.custody.clone(), self.options.clone());
-        reading.spawn(async move { read(&custody, &lanes, &options).await });
-        stop.cancelled().await;
-        let (stopped, patience) = (Instant::now(), patience());
-        self.flush(patience).await;
-        // Records that arrived in the meantime stay in the log. Requests in flight are awaited: if
-        // they were cut off, their data would be sent twice.
-        self.delivery.closing.cancel();
-        let answer = if self.standing().is_away() { AWAY_PATIENCE } else { ANSWER_PATIENCE };
-        let deadline = stopped + patience.max(answer);
-        let _ =
-            tokio::time::timeout_at(deadline, async { while sending.join_next().await.is_some() {} }).await;
-        // Records that the lanes have not acknowledged are read again at the next start. The tasks
-        // must end here, since each of them holds the log.
-        sending.shutdown().await;
-        reading.shutdown().await;
+        let log = self.clone();
+        reading.spawn(async move { Reader::new(&log).run().await });
+        Sending { log: self.clone(), reading, lanes }
     }
 
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
-    /// delivered.
-    pub(super) async fn flush(&self, patience: Duration) {
-        self.lanes.hurrying.fetch_add(1, Ordering::Relaxed);
-        self.lanes.hurry.notify_one();
-        self.lanes.all.iter().for_each(Lane::wake);
-        let _ = tokio::time::timeout(patience, self.custody.delivered()).await;
-        self.lanes.hurrying.fetch_sub(1, Ordering::Relaxed);
+    /// delivered. Returns false if `patience` is over first.
+    pub(super) async fn flush(&self, patience: Duration) -> bool {
+        self.hurrying.fetch_add(1, Ordering::Relaxed);
+        self.hurry.notify_one();
+        self.lanes.iter().for_each(Lane::wake);
+        let delivered = tokio::time::timeout(patience, self.custody.delivered()).await;
+        self.hurrying.fetch_sub(1, Ordering::Relaxed);
+        delivered.is_ok()
+    }
+
+    /// Acknowledges a record that another member sends.
+    pub(super) fn finish(&self, position: Position, piece: &Piece) {
+        delivery::acknowledge(position, piece, &self.custody, self.clearance());
     }
 }
 
-/// Reads the log into the lanes, forever. Waits while too much data is being sent.
-async fn read(custody: &Custody, lanes: &Lanes, options: &Options) {
-    let Batching { in_flight_bytes, form, .. } = options.batching;
-    let most = in_flight_bytes.clamp(IN_FLIGHT_MAX, u32::MAX as usize);
-    let room = Arc::new(Semaphore::new(most));
-    let mut next: Position = 0;
-    // The bytes that were read since the last wait for more.
-    let mut gathered = 0;
-    loop {
-        next = custody.next_to_send(next);
-        let items = custody.read(next).await;
-        if items.is_empty() {
-            custody.written_behind(next).await;
-            let gathering = if gathered < MANY_BYTES { GATHERING } else { SHORT_GATHERING };
-            gathered = 0;
-            let gathering = gathering.min(options.batching.deadline / 10);
-            if gathering >= SHORT_GATHERING {
-                // An error means that the time is over.
-                let _ = tokio::time::timeout(gathering, lanes.hurry.notified()).await;
-            }
+impl Sending {
+    /// Begins no further request. Records that arrive from now on stay in the log.
+    pub(super) fn close(&self) {
+        self.log.delivery.closing.cancel();
+    }
+
+    /// Ends the tasks. Requests in flight are awaited until `deadline`: if they were cut off, their data would be sent
+    /// twice. Records that the lanes have not acknowledged are read again at the next start.
+    pub(super) async fn finish(mut self, deadline: Instant) -> Arc<Sender> {
+        self.close();
+        let answered = async { while self.lanes.join_next().await.is_some() {} };
+        let _ = tokio::time::timeout_at(deadline, answered).await;
+        // The tasks must end here, since each of them holds the log.
+        self.lanes.shutdown().await;
+        self.reading.shutdown().await;
+        self.log
+    }
+}
+
+/// Reads the log into the lanes. Waits while too much data is being sent.
+struct Reader<'a> {
+    log: &'a Sender,
+    /// The bytes that may be in flight, and those of them that are free.
+    room_bytes: usize,
+    room: Arc<Semaphore>,
+    /// The last record that each lane has got.
+    last: Vec<Option<Position>>,
+    /// The bytes that were read since the last wait for more.
+    gathered: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn new(log: &'a Sender) -> Self {
+        let room_bytes = log.options.batching.in_flight_bytes.clamp(IN_FLIGHT_MAX, u32::MAX as usize);
+        let room = Arc::new(Semaphore::new(room_bytes));
+        Reader { log, room_bytes, room, last: vec![None; log.lanes.len()], gathered: 0 }
+    }
+
+    /// Reads forever.
+    async fn run(mut self) {
+        let Sender { custody, gate, .. } = self.log;
+        while !gate.is_ready() {
+            tokio::time::sleep(HELD_INTERVAL).await;
         }
-        for item in items {
-            next = item.next();
-            let record = match item {
-                Item::Record(record) => record,
-                Item::Gap(gap) => {
-                    custody.lost(gap);
-                    continue;
-                }
-            };
-            let position = record.position;
-            if custody.next_to_send(position) != position {
+        let (mut next, mut checked): (Position, _) = (0, Instant::now());
+        loop {
+            if checked.elapsed() >= HELD_INTERVAL {
+                self.read_again(&gate.release()).await;
+                checked = Instant::now();
+            }
+            next = custody.next_to_send(next);
+            if !custody.is_in_window(next) {
+                tokio::time::sleep(HELD_INTERVAL).await;
                 continue;
             }
-            let Some(mut piece) = custody.piece(&record).await else { continue };
-            drop(record);
-            gathered += piece.body.len();
-            if !piece.body.is_unique() {
-                // The body is a part of a larger buffer, which it would keep until it is delivered. The records
-                // of a slow lane come from many such buffers.
-                piece.body = Bytes::copy_from_slice(&piece.body);
+            let items = custody.read(next).await;
+            if items.is_empty() {
+                self.wait_for(next).await;
             }
-            let size = (form.weigh)(&piece.body).clamp(most / IN_FLIGHT_MAX, most);
-            let permits = u32::try_from(size).expect("the most fits");
-            let permit = room.clone().acquire_many_owned(permits).await.expect("never closed");
-            if let (Some(clearance), Some(origin)) = (&options.clearance, &piece.origin) {
-                clearance.waits(origin);
+            for item in items {
+                let end = item.next();
+                if !custody.is_in_window(end - 1) && custody.next_to_send(0) < next {
+                    tokio::time::sleep(HELD_INTERVAL).await;
+                    break;
+                }
+                match item {
+                    Item::Record(record) if custody.is_delivered(record.position) => {}
+                    Item::Record(record) => {
+                        let lane = record::lane(&record.payload).unwrap_or_default();
+                        if gate.passes(lane, record.position, record.stamp_ms, self.last[self.index_of(lane)])
+                        {
+                            self.push(record).await;
+                        }
+                    }
+                    Item::Gap(gap) => custody.lost(gap),
+                }
+                next = end;
             }
-            let lane = &lanes.all[(piece.lane % lanes.all.len() as u64) as usize];
-            lane.push(Pending {
-                position: Some(position),
-                piece,
-                since: Instant::now(),
-                _room: Some(permit),
-            });
         }
+    }
+
+    /// Waits until the log has a record at this position, or until held records have to be checked.
+    async fn wait_for(&mut self, position: Position) {
+        let written = self.log.custody.written_behind(position);
+        // Errors mean that the time is over.
+        if self.log.gate.is_holding() {
+            let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
+            return;
+        }
+        written.await;
+        let gathering =
+            if std::mem::take(&mut self.gathered) < MANY_BYTES { GATHERING } else { SHORT_GATHERING };
+        let gathering = gathering.min(self.log.options.batching.deadline / 10);
+        if gathering >= SHORT_GATHERING {
+            let _ = tokio::time::timeout(gathering, self.log.hurry.notified()).await;
+        }
+    }
+
+    /// Reads the records that were held. The positions are sorted.
+    async fn read_again(&mut self, mut positions: &[Position]) {
+        let custody = &self.log.custody;
+        while let Some(first) = positions.first() {
+            for item in custody.read(*first).await {
+                let wanted =
+                    positions.split_off(..positions.partition_point(|position| *position < item.next()));
+                match (item, wanted) {
+                    // A limit may have dropped them in the meantime.
+                    (_, Some(wanted)) if wanted.iter().all(|position| custody.is_delivered(*position)) => {}
+                    (Item::Record(record), _) => self.push(record).await,
+                    (Item::Gap(gap), _) => custody.lost(gap),
+                }
+            }
+        }
+    }
+
+    /// Puts a record into its lane.
+    async fn push(&mut self, record: Record) {
+        let Sender { custody, options, lanes, .. } = self.log;
+        let position = record.position;
+        let Some(mut piece) = custody.piece(&record).await else { return };
+        drop(record);
+        self.gathered += piece.body.len();
+        if !piece.body.is_unique() {
+            // The body is a part of a larger buffer, which it would keep until it is delivered. The records
+            // of a slow lane come from many such buffers.
+            piece.body = Bytes::copy_from_slice(&piece.body);
+        }
+        let size = (options.batching.form.weigh)(&piece.body)
+            .clamp(self.room_bytes / IN_FLIGHT_MAX, self.room_bytes);
+        let permits = u32::try_from(size).expect("the most fits");
+        let permit = self.room.clone().acquire_many_owned(permits).await.expect("never closed");
+        if let (Some(clearance), Some(origin)) = (&options.clearance, &piece.origin) {
+            clearance.waits(origin);
+        }
+        let index = self.index_of(piece.lane);
+        self.last[index] = Some(position);
+        lanes[index].push(Pending {
+            position: Some(position),
+            piece,
+            since: Instant::now(),
+            _room: Some(permit),
+        });
+    }
+
+    /// Returns the queue for the records of a lane. Records of release 0.1.0 have the same one as their successors,
+    /// whose lane is shared.
+    fn index_of(&self, lane: u64) -> usize {
+        (lane_key(lane) % self.last.len() as u64) as usize
     }
 }

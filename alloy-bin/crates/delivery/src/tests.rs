@@ -4,6 +4,7 @@ mod apart;
 mod backends;
 mod chaos;
 mod closed;
+mod cluster;
 mod journal;
 mod killed;
 mod newer;

@@ -43,6 +43,10 @@ impl Unowned {
         self.path.exists() && !open_logs::is_open(&self.path)
     }
 
+    pub(super) fn records(&self) -> u64 {
+        self.waiting.records
+    }
+
     /// The name of the log's folder, which is also the name of the endpoint that would use it.
     fn name(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()

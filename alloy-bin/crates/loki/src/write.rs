@@ -161,8 +161,7 @@ impl Component for Write {
         )?;
         let all =
             arguments.endpoints.iter().map(|endpoint| Write::endpoint(endpoint, &arguments.wal, &context));
-        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned)
-            .of_component(context.health.clone(), context.removal.clone());
+        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned).in_context(&context);
         let encoder = LokiPushEncoder::new(&Labels::new(&arguments.external_labels));
         let sizes = arguments.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
         let record_bytes = sizes.min().unwrap_or(u64::MAX).min(arguments.wal.record_bytes_max()) as usize;

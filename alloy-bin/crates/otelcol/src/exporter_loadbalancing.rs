@@ -108,7 +108,7 @@ impl Component for ExporterLoadbalancing {
             }),
         };
         let exporter = Exporter::open(common, &destination, context.id.clone(), &context.storage)?;
-        let exporter = Arc::new(exporter.of_component(context.health.clone(), context.removal.clone()));
+        let exporter = Arc::new(exporter.in_context(&context));
         context.exports.set("input", Value::from(Arc::new(Input(exporter.clone())) as OtelConsumer));
         Ok(ExporterLoadbalancing { arguments, id: context.id, slots, exporter })
     }

@@ -74,7 +74,7 @@ impl Component for ExporterOtlp {
             balance: None,
         };
         let exporter = Exporter::open(&arguments.common, &destination, context.id.clone(), &context.storage)?;
-        let exporter = Arc::new(exporter.of_component(context.health.clone(), context.removal.clone()));
+        let exporter = Arc::new(exporter.in_context(&context));
         context.exports.set("input", Value::from(exporter.clone() as OtelConsumer));
         Ok(ExporterOtlp { arguments, exporter })
     }

@@ -12,7 +12,7 @@ mod taken;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use http::HeaderValue;
@@ -42,6 +42,11 @@ const LANES: usize = 4;
 /// Maximum size of a request's compressed body, which receivers accept without a special
 /// configuration.
 const REQUEST_BYTES: usize = 1 << 20;
+/// The default of `batch_send_deadline`, as in Alloy.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Its default in a cluster. When a member is killed, the next owner of its targets sends newer samples, and the
+/// receiver refuses those that were still waiting for a request.
+const DEADLINE_IN_CLUSTER: Duration = Duration::from_millis(300);
 /// The operations on records. One log can contain records of both message versions: the
 /// configuration may have changed, or the endpoint may have refused version 2.0.
 const FORM: Form = Form {
@@ -72,6 +77,8 @@ struct Endpoints {
     all: Group<Known>,
     families: Families,
     taken: Taken,
+    /// See [`Consumer::destination`].
+    destination: String,
 }
 
 /// The component's own data for an endpoint.
@@ -90,6 +97,7 @@ impl RemoteWrite {
         wal: &WalBlock,
         external: &Labels,
         storage: &Path,
+        default_deadline: Duration,
     ) -> anyhow::Result<(Outbox, Known)> {
         let queue = &arguments.queue;
         let retry = Retry {
@@ -104,7 +112,7 @@ impl RemoteWrite {
             max_items: queue.max_samples_per_send,
             max_bytes: REQUEST_BYTES,
             in_flight_bytes: 8 * REQUEST_BYTES,
-            deadline: queue.batch_send_deadline,
+            deadline: queue.batch_send_deadline.unwrap_or(default_deadline),
             form: FORM,
         };
         let mut options = arguments.common.options(&REMOTE_WRITE_HEADERS, retry, batching, wal, storage)?;
@@ -143,17 +151,17 @@ impl Component for RemoteWrite {
             &context.storage,
             arguments.endpoints.iter().map(|endpoint| &endpoint.common),
         )?;
-        let all = arguments
-            .endpoints
-            .iter()
-            .map(|endpoint| RemoteWrite::endpoint(endpoint, &arguments.wal, &external, &context.storage));
-        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned)
-            .of_component(context.health.clone(), context.removal.clone());
+        let deadline = if context.ownership.is_clustered() { DEADLINE_IN_CLUSTER } else { DEADLINE };
+        let all = arguments.endpoints.iter().map(|endpoint| {
+            RemoteWrite::endpoint(endpoint, &arguments.wal, &external, &context.storage, deadline)
+        });
+        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned).in_context(&context);
         let endpoints = Arc::new(Endpoints {
             id: context.id.clone(),
             all,
             families: Families::default(),
             taken: Taken::default(),
+            destination: arguments.destination(),
         });
         context.exports.set("receiver", Value::from(endpoints.clone() as MetricsReceiver));
         Ok(RemoteWrite { arguments, endpoints })
@@ -321,6 +329,10 @@ impl Consumer<SampleBatch> for Endpoints {
                 Ok(())
             }
         }
+    }
+
+    fn destination(&self) -> Option<String> {
+        Some(self.destination.clone())
     }
 
     async fn durable(&self) {

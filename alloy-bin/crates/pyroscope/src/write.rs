@@ -150,7 +150,7 @@ impl Component for Write {
         )?;
         let open = |endpoint| Ok((Write::endpoint(endpoint, &arguments.wal, &context)?, ()));
         let all = arguments.endpoints.iter().map(open).collect::<anyhow::Result<_>>()?;
-        let all = Group::new(all, unowned).of_component(context.health.clone(), context.removal.clone());
+        let all = Group::new(all, unowned).in_context(&context);
         let external_labels = arguments.external_labels.clone();
         let endpoints = Arc::new(Endpoints { id: context.id.clone(), external_labels, all });
         context.exports.set("receiver", Value::from(endpoints.clone() as ProfilesReceiver));

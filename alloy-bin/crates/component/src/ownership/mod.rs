@@ -12,6 +12,8 @@
 //! | `intents.rs` | the batches of shared files that are in transit, and their owners: the logic without I/O |
 //! | `tenures.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
 //! | `relay.rs` | passes data to the members that own it |
+//! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
+//! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
 //! | `flags.rs` | the cluster's command-line flags |
 //! | `cluster.rs` | the start of the cluster membership from the flags |
 //! | `keys.rs` | the keys that encrypt messages between members, from a file that may change |
@@ -20,6 +22,7 @@
 //!
 //! Invariant: no other module of the agent uses `alloy_cluster`.
 
+mod backlogs;
 mod cluster;
 mod facts;
 mod figures;
@@ -29,12 +32,15 @@ mod insight;
 mod intents;
 mod keys;
 mod last_view;
+mod leaving;
 mod relay;
 mod service;
 mod shard;
 mod simulation;
 mod tenures;
 
+pub use alloy_cluster::{Backlog, BacklogStatus};
+pub use backlogs::{BACKLOG_WAIT, Destination};
 pub use cluster::{Joined, Links, start};
 pub use facts::{Fact, Known};
 pub use flags::{ClusterFlags, Profile};

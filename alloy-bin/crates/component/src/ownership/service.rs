@@ -13,9 +13,11 @@ use alloy_cluster::{
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use super::backlogs::{BACKLOGS, Destinations};
 use super::facts::{FACTS, Questions};
 use super::history::History;
 use super::intents::IntentStats;
+use super::leaving::Leaving;
 use super::relay::{self, RELAY};
 use super::shard::{Core, Shard};
 use alloy_config::{Body, Decode};
@@ -59,6 +61,8 @@ struct Inner {
     is_leaving: AtomicBool,
     history: History,
     questions: Questions,
+    destinations: Destinations,
+    leaving: Leaving,
     relays: Mutex<Relays>,
     /// Limits the data that other members have not taken yet.
     relayed: Semaphore,
@@ -101,6 +105,8 @@ impl Ownership {
             is_leaving: AtomicBool::new(false),
             history: History::default(),
             questions: Questions::default(),
+            destinations: Destinations::default(),
+            leaving: Leaving::default(),
             relays: Mutex::default(),
             relayed: Semaphore::new(relay::SENT_KIB_MAX),
             withdrawn: OnceLock::new(),
@@ -275,6 +281,14 @@ impl Ownership {
         &self.inner.questions
     }
 
+    pub(super) fn destinations(&self) -> &Destinations {
+        &self.inner.destinations
+    }
+
+    pub(super) fn leaving(&self) -> &Leaving {
+        &self.inner.leaving
+    }
+
     pub(super) fn history(&self) -> &History {
         &self.inner.history
     }
@@ -332,6 +346,9 @@ impl Ownership {
         }
         if let Some(component) = message.channel.strip_suffix(FACTS) {
             return self.deliver_facts(component, message);
+        }
+        if message.channel.ends_with(BACKLOGS) {
+            return self.deliver_backlogs(message);
         }
         if let Some(component) = message.channel.strip_suffix(RELAY) {
             return self.deliver_relayed(component, message);

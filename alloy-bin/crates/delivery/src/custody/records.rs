@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use alloy_wal::{Item, Position, Read, Record, Wal};
 
-use super::{Custody, now_ms};
+use super::Custody;
 use crate::bases::{COMPLETE_BYTES, Limits};
 use crate::keeper::Round;
 use crate::record::Refers;
@@ -13,8 +13,12 @@ use crate::{Piece, Rejection};
 
 impl Custody {
     /// Stages the pieces as records, and returns their positions.
-    pub(super) fn stage(&self, pieces: &[Piece], round: &Arc<Round>) -> alloy_wal::Result<Range<Position>> {
-        let now_ms = now_ms();
+    pub(super) fn stage(
+        &self,
+        pieces: &[Piece],
+        round: &Arc<Round>,
+        now_ms: u64,
+    ) -> alloy_wal::Result<Range<Position>> {
         let append = |records: &[Vec<u8>]| {
             self.wal.append(&records.iter().map(Vec::as_slice).collect::<Vec<_>>(), now_ms)
         };

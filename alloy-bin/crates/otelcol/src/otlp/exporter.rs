@@ -10,7 +10,7 @@ use http::Uri;
 use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
-use alloy_component::{ConsumeError, Consumer, Health, Removal};
+use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{
     self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox, Piece,
     Retry,
@@ -138,6 +138,11 @@ impl Exporter {
     /// Reports problems to `health`. `removal` tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
         Exporter { all: self.all.of_component(health, removal), ..self }
+    }
+
+    /// Does the same as [`Exporter::of_component`], and connects the logs to those of the other members of a cluster.
+    pub fn in_context(self, context: &Context) -> Self {
+        Exporter { all: self.all.in_context(context), ..self }
     }
 
     /// Sends data until `stop`.

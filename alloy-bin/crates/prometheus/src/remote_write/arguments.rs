@@ -51,11 +51,24 @@ pub(super) struct Queue {
     pub(super) max_shards: usize,
     pub(super) min_shards: usize,
     pub(super) max_samples_per_send: usize,
-    pub(super) batch_send_deadline: Duration,
+    /// `None`: the default, which depends on the cluster.
+    pub(super) batch_send_deadline: Option<Duration>,
     pub(super) min_backoff: Duration,
     pub(super) max_backoff: Duration,
     pub(super) retry_on_http_429: bool,
     pub(super) sample_age_limit: Duration,
+}
+
+impl Arguments {
+    /// Describes the endpoints, and the labels that series get here. Headers can select a tenant.
+    pub(super) fn destination(&self) -> String {
+        let mut text = format!("{:?}", self.external_labels);
+        for EndpointArguments { common, rules, .. } in &self.endpoints {
+            let headers: Vec<_> = common.headers.iter().map(|(name, value)| (name, value.expose())).collect();
+            text += &format!(" {:?} {headers:?} {rules}", common.url);
+        }
+        text
+    }
 }
 
 impl Decode for Arguments {
@@ -151,7 +164,7 @@ impl Default for Queue {
             max_shards: 50,
             min_shards: 1,
             max_samples_per_send: 2000,
-            batch_send_deadline: Duration::from_secs(5),
+            batch_send_deadline: None,
             min_backoff: Duration::from_millis(30),
             max_backoff: Duration::from_secs(5),
             retry_on_http_429: true,

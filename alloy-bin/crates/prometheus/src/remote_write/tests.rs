@@ -183,9 +183,16 @@ fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
     let arguments = decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
     let external = Labels::new([("z", "1")]);
     let all = arguments.endpoints.iter();
-    let all = all.map(|endpoint| RemoteWrite::endpoint(endpoint, &arguments.wal, &external, storage));
+    let all =
+        all.map(|endpoint| RemoteWrite::endpoint(endpoint, &arguments.wal, &external, storage, DEADLINE));
     let all = Group::new(all.collect::<anyhow::Result<_>>().expect("the log can be opened"), Vec::new());
-    Arc::new(Endpoints { id: "test".into(), all, families: Families::default(), taken: Taken::default() })
+    Arc::new(Endpoints {
+        id: "test".into(),
+        all,
+        families: Families::default(),
+        taken: Taken::default(),
+        destination: String::new(),
+    })
 }
 
 fn described(timestamp_ms: i64) -> SampleBatch {

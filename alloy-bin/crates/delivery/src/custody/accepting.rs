@@ -1,0 +1,139 @@
+//! Stores records in a log, and counts those that it refuses.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use alloy_wal::{Position, Wal};
+
+use super::{Custody, now_ms};
+use crate::figures::add;
+use crate::keeper::Round;
+use crate::{Error, Piece};
+
+/// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
+/// accepts data in turns.
+const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
+/// The error text of a log that has failed.
+const FAILED: &str = "the folder of the log is gone; the agent must be started again";
+/// The error text of a log that is closed.
+const CLOSED: &str = "the log is closed";
+
+impl Custody {
+    /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one
+    /// batch of the log are stored group by group: if a group after the first is refused, its items
+    /// are counted and lost, since the source cannot take back a part.
+    pub(crate) async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
+        let items = |pieces: &[Piece]| pieces.iter().map(|piece| u64::from(piece.items)).sum::<u64>();
+        let mut rest = pieces;
+        while !rest.is_empty() {
+            let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
+            let accepted = async {
+                let (end, round) = self.append(group)?;
+                self.written(end, &round).await
+            };
+            if let Err(error) = accepted.await {
+                self.refused(items(rest), &error);
+                return if rest.len() == pieces.len() { Err(error) } else { Ok(()) };
+            }
+            add(&self.figures.accepted_items, items(group));
+            self.refusal.send_if_modified(|refusal| {
+                refusal.take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY).is_some()
+            });
+            let newest_ms = group.iter().map(|piece| piece.newest_ms).max().unwrap_or(i64::MIN);
+            self.figures.newest_accepted_ms.fetch_max(newest_ms, Ordering::Relaxed);
+            rest = behind;
+        }
+        Ok(())
+    }
+
+    /// Stores pieces that another member has accepted, each with the time of that, and waits until they are in the
+    /// file. After an error the first of them may be stored.
+    pub(crate) async fn accept_stamped(&self, pieces: &[(u64, Piece)]) -> Result<(), Error> {
+        let mut staged = Vec::with_capacity(pieces.len());
+        for (stamp_ms, piece) in pieces {
+            staged.push(self.append_at(std::slice::from_ref(piece), *stamp_ms)?);
+        }
+        for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
+            self.written(*end, round).await?;
+            add(&self.figures.accepted_items, piece.items.into());
+        }
+        Ok(())
+    }
+
+    /// Returns true if the disk can be written, and the log has freed space since it last refused data.
+    pub(crate) fn has_room(&self) -> bool {
+        let refused = *self.released_at_refusal.lock().expect("no code panics while holding it");
+        let is_full = refused == Some(self.wal.watermarks().released) && !self.is_empty();
+        !is_full && self.keeper.trouble().is_none()
+    }
+
+    /// Counts the refused items, and logs this only from time to time: a full log refuses and
+    /// accepts data in turns, for hours. Errors of the disk are logged by the keeper.
+    pub(crate) fn refused(&self, items: u64, error: &Error) {
+        add(&self.figures.refused_items, items);
+        *self.released_at_refusal.lock().expect("no code panics while holding it") =
+            Some(self.wal.watermarks().released);
+        self.refusal
+            .send_if_modified(|refusal| refusal.replace((Instant::now(), error.to_string())).is_none());
+        if self.keeper.trouble().is_none() && self.refusal_said.is_due() {
+            let refused_items = self.figures.refused_items.load(Ordering::Relaxed);
+            tracing::warn!(
+                endpoint = self.keeper.endpoint(),
+                reason = %error,
+                refused_items,
+                "the log refuses data"
+            );
+        }
+    }
+
+    /// Stages the pieces. Returns the position after the last one, and the round that knows whether
+    /// they are withdrawn.
+    pub(crate) fn append(&self, pieces: &[Piece]) -> Result<(Position, Arc<Round>), Error> {
+        self.append_at(pieces, now_ms())
+    }
+
+    fn append_at(&self, pieces: &[Piece], stamp_ms: u64) -> Result<(Position, Arc<Round>), Error> {
+        if self.ended.is_cancelled() {
+            return Err(Error::Failed(CLOSED.to_owned()));
+        }
+        match self.keeper.stage(|round| self.stage(pieces, round, stamp_ms)).map_err(Error::Full)? {
+            (Ok(positions), round) => Ok((positions.end, round)),
+            (Err(error), _) if error.is_full() => {
+                self.make_room();
+                Err(Error::Full(error.to_string()))
+            }
+            (Err(error), _) => Err(Error::Failed(error.to_string())),
+        }
+    }
+
+    /// Waits until all records before `end` are in the file. Records that were staged after the
+    /// thread's last write are refused, since they are only in memory. Records that the disk did
+    /// not take in time are refused too.
+    pub(crate) async fn written(&self, end: Position, round: &Round) -> Result<(), Error> {
+        let written = tokio::select! {
+            biased;
+            () = round.ended() => Ok(()),
+            reached = self.reached(end, |watermarks| watermarks.written) => match reached {
+                true => Ok(()),
+                false => Err(Error::Failed(FAILED.to_owned())),
+            },
+            () = self.ended.cancelled() => match self.wal.watermarks().written {
+                written if written >= end => Ok(()),
+                _ => Err(Error::Failed(CLOSED.to_owned())),
+            },
+        };
+        // This check comes last: after a withdrawal, the positions may belong to other records.
+        round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
+    }
+}
+
+/// Number of pieces that go into the next batch: as many as fit, and at least one.
+pub(crate) fn first_group(pieces: &[Piece], batch_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |piece: &&Piece| {
+        bytes += piece.body.len();
+        bytes <= batch_bytes
+    };
+    pieces.iter().take_while(fits).count().max(1)
+}

@@ -1,0 +1,206 @@
+//! Tests of outboxes on members of a cluster, which send to one endpoint.
+
+use super::*;
+use alloy_component::ownership::{self, ClusterFlags, Joined};
+use alloy_formats::telemetry::shared_lane;
+
+/// An outbox on a member of a cluster.
+struct Member {
+    ownership: Ownership,
+    options: Options,
+    outbox: Outbox,
+    /// Ends the membership as a crash would.
+    membership: JoinHandle<()>,
+}
+
+/// Starts a member with its own folder, which joins the cluster of `other`.
+async fn member(world: &World, name: &str, other: Option<&Member>, wait: Duration) -> Member {
+    let address = ([127, 0, 0, 1], 0).into();
+    let flags = ClusterFlags {
+        enabled: true,
+        node_name: Some(name.to_owned()),
+        gossip_listen: Some(address),
+        join_addresses: other.iter().map(|other| other.ownership.peers()[0].address.clone()).collect(),
+        ..ClusterFlags::default()
+    };
+    let Joined { ownership, member, .. } = ownership::start(&flags, name, address).await.unwrap();
+    ownership.set_backlog_wait(wait);
+    let folder = world.folder.path().join(name);
+    let mut options = Options { directory: folder.join("log"), ..world.options.clone() };
+    options.batching.deadline = Duration::from_millis(10);
+    let outbox = Outbox::open(options.clone()).unwrap();
+    outbox.join_cluster(&ownership, "endpoint", &folder);
+    let membership = tokio::spawn(member.run(CancellationToken::new()));
+    ownership.activate().await;
+    Member { ownership, options, outbox, membership }
+}
+
+impl Member {
+    /// Accepts records that are later than all records so far.
+    async fn accept(&self, lane: u64, numbers: std::ops::Range<i64>) {
+        // Stamps are in milliseconds.
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        let pieces: Vec<Piece> = numbers.map(|number| record("test", lane, number)).collect();
+        self.outbox.accept(&pieces).await.unwrap();
+    }
+
+    async fn sees_staying(&self, count: usize) {
+        let destination = self.outbox.logs.order.destination.get().unwrap();
+        eventually("they meet", async || (destination.staying_members().len() == count).then_some(())).await;
+    }
+
+    async fn leave(self, sending: Sending, timeout: Duration) -> Outbox {
+        self.ownership.begin_leaving(tokio::time::Instant::now() + timeout);
+        bounded(sending.stop()).await;
+        self.ownership.leave().await;
+        self.outbox
+    }
+
+    async fn holds(&self, records: usize) {
+        let held = || self.outbox.logs.all().iter().map(|log| log.gate.held_records()).sum::<usize>();
+        eventually("records are held", async || (held() == records).then_some(())).await;
+    }
+}
+
+/// Starts two members while the endpoint is away.
+async fn pair(world: &World, wait: Duration) -> ([Member; 2], [Sending; 2]) {
+    world.receiver.answer(Answer::Refuse(503));
+    let one = member(world, "one", None, wait).await;
+    let two = member(world, "two", Some(&one), wait).await;
+    let sending = [send(&one.outbox), send(&two.outbox)];
+    one.sees_staying(1).await;
+    two.sees_staying(1).await;
+    ([one, two], sending)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lanes_that_move_back_and_forth_during_an_outage_arrive_in_order() {
+    let world = World::new().await;
+    let (members, _sending) = pair(&world, LONG).await;
+    let lanes = [shared_lane(1), shared_lane(2)];
+    // More turns than the index has pauses. The lanes move in opposite directions.
+    for turn in 0..24 {
+        for (index, lane) in lanes.into_iter().enumerate() {
+            let owner = &members[(turn as usize + index) % 2];
+            owner.accept(lane, turn * 5..turn * 5 + 5).await;
+            bounded(owner.outbox.flush(Duration::ZERO)).await;
+        }
+    }
+    world.receiver.answer(Answer::Accept);
+    world.counts(|counts| counts.samples == 240).await;
+    for lane in lanes {
+        assert_eq!(arrived(&world.receiver, lane), Vec::from_iter(0..120));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
+    let world = World::new().await;
+    let ([one, two], [crashing, _sending]) = pair(&world, LONG).await;
+    let (moved, other, not_shared) = (shared_lane(1), shared_lane(2), 3);
+    one.accept(moved, 0..5).await;
+    one.accept(not_shared, 0..5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    crashing.crash().await;
+    one.membership.abort();
+    for lane in [moved, other, not_shared] {
+        two.accept(lane, 5..10).await;
+    }
+    world.receiver.answer(Answer::Accept);
+    world.counts(|counts| counts.samples == 10).await;
+    two.holds(5).await;
+    let report = "the member one is gone with 10 undelivered records, and newer data";
+    eventually("it is reported", async || two.outbox.delay().filter(|text| text.contains(report))).await;
+    assert!(arrived(&world.receiver, moved).is_empty());
+
+    drop(one);
+    let directory = world.folder.path().join("one/log");
+    eventually("the log is free", async || (!open_logs::is_open(&directory)).then_some(())).await;
+    let one = member(&world, "one", Some(&two), LONG).await;
+    let _sending = send(&one.outbox);
+    world.counts(|counts| counts.samples == 25).await;
+    assert_eq!(arrived(&world.receiver, moved), Vec::from_iter(0..10));
+    eventually("the report ends", async || two.outbox.delay().is_none().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wait_for_a_dead_member_ends() {
+    let world = World::new().await;
+    let ([one, two], [crashing, _sending]) = pair(&world, Duration::from_secs(1)).await;
+    one.accept(shared_lane(1), 0..5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    two.accept(shared_lane(1), 5..10).await;
+    two.holds(5).await;
+    crashing.crash().await;
+    one.membership.abort();
+    world.receiver.answer(Answer::Accept);
+    world.counts(|counts| counts.samples == 5).await;
+    assert_eq!(arrived(&world.receiver, shared_lane(1)), Vec::from_iter(5..10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlogs_pass_from_one_leaving_member_to_the_next_and_stay_in_order() {
+    let world = World::new().await;
+    let ([one, two], [first, second]) = pair(&world, LONG).await;
+    // The second lane is that of a member that goes on with its own series after a restart.
+    let lanes = [shared_lane(1), 2];
+    for lane in lanes {
+        one.accept(lane, 0..300).await;
+    }
+    assert_eq!(one.leave(first, PATIENCE).await.log().lag_records, 0);
+    for lane in lanes {
+        two.accept(lane, 300..600).await;
+    }
+    let three = member(&world, "three", Some(&two), LONG).await;
+    let third = send(&three.outbox);
+    two.sees_staying(1).await;
+    assert_eq!(two.leave(second, PATIENCE).await.log().lag_records, 0);
+    for lane in lanes {
+        three.accept(lane, 600..900).await;
+    }
+    assert_eq!(three.outbox.log().lag_records, 1800);
+
+    // The adopted logs survive a crash, and are sent in order without a cluster, too.
+    third.crash().await;
+    let options = three.options.clone();
+    drop(three);
+    world.receiver.answer(Answer::Accept);
+    let outbox = eventually("the log is free", async || Outbox::open(options.clone()).ok()).await;
+    let _sending = send(&outbox);
+    let counts = world.counts(|counts| counts.samples == 1800).await;
+    assert_eq!((counts.out_of_order_samples, counts.duplicate_samples), (0, 0));
+    let adopted = options.directory.join("adopted");
+    eventually("delivered logs are removed", async || (!adopted.exists()).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_no_member_has_room_for_stays_in_the_log_and_is_reported() {
+    let mut world = World::new().await;
+    world.options.log.max_bytes = Some(5 << 20);
+    let ([one, two], [leaving, _sending]) = pair(&world, LONG).await;
+    let mut number = 0;
+    while two.outbox.accept(&[large_record(number)]).await.is_ok() {
+        number += 1;
+    }
+    one.accept(shared_lane(1), 0..5).await;
+    assert_eq!(one.leave(leaving, Duration::ZERO).await.log().lag_records, 5);
+    let report = "the member one is gone with 5 undelivered records";
+    eventually("it is reported", async || two.outbox.delay().filter(|text| text.contains(report))).await;
+    assert!(!two.outbox.logs.has_adopted());
+}
+
+/// After a partition, both sides have scrapes of the same slots.
+#[tokio::test]
+async fn records_that_another_member_has_sent_cost_no_others() {
+    let mut world = World::new().await;
+    world.options.batching.max_items = 300;
+    let outbox = world.open().await;
+    let pieces: Vec<Piece> = (0..300).map(|key| record("test", shared_lane(key), 1)).collect();
+    outbox.accept(&pieces).await.unwrap();
+    // Each request with one of the first 299 records is refused.
+    world.receiver.answer_next(vec![Answer::RefuseSaying(400, "out of order sample"); 2 * 300 - 2]);
+    let _sending = send(&outbox);
+    world.counts(|counts| counts.samples == 1).await;
+    assert_eq!(arrived(&world.receiver, shared_lane(299)), [1]);
+    assert_eq!(count(&outbox.figures().rejected_items), 299);
+}
