@@ -194,7 +194,7 @@ controller:
   hostPID: false
   # -- The DNS policy; with `hostNetwork` it is ClusterFirstWithHostNet.
   dnsPolicy: ClusterFirst
-  # -- The time for a pod to stop. It needs up to a minute to hand over its targets and send its data.
+  # -- The time for a pod to stop. A member of a cluster uses all but 15 seconds of it to send its data or hand it to other pods.
   terminationGracePeriodSeconds: 90
   # -- The number of old revisions to keep.
   revisionHistoryLimit: 10

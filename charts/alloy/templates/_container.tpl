@@ -56,6 +56,12 @@
     fieldRef:
       fieldPath: metadata.labels['{{ .Values.alloy.clustering.zoneLabel }}']
 {{- end }}
+{{- if .Values.alloy.clustering.enabled }}
+{{- /* The rest of the grace period is for a preStop hook, the last sync, and leaving the cluster. */}}
+{{- $grace := .Values.controller.terminationGracePeriodSeconds | default 90 | int }}
+- name: ALLOY_CLUSTER_LEAVE_TIMEOUT
+  value: {{ max (sub $grace 15) (div $grace 2) }}s
+{{- end }}
 {{- with .Values.alloy.extraEnv }}
 {{ toYaml . }}
 {{- end }}

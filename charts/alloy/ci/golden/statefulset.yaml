@@ -215,6 +215,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
+              value: 75s
           ports:
             - name: http-metrics
               containerPort: 12345
