@@ -87,7 +87,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: An endpoint of {{ $labels.component_id }} has permanently refused data ({{ $labels.reason }}).
-          description: The label `reason` says why. `out_of_order` after the failure of an agent means that the receiver does not accept data as old as the agent's.
+          description: The label `reason` says why. `out_of_order` after the failure of an agent means that it was away for longer than --cluster.backlog-wait, or concerns its last second.
       - alert: AlloyEndpointRefusesEverything
         expr: alloy_endpoint_refuses > 0
         for: 5m
@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: "{{ $value }} logs on {{ $labels.instance }} have no endpoint, so their data is not sent."
           description: Their endpoints were removed or renamed. The page /logs lists them, and the agent's log says how to deliver or remove the data.
+      - alert: AlloyBacklogLeftBehind
+        expr: max by (job, component_id) (alloy_wal_gone_members_records) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Members of {{ $labels.job }} are gone with {{ $value }} undelivered records of {{ $labels.component_id }}.
+          description: The records are on their volumes. `alloy doctor` names the members. Start them again within --cluster.backlog-wait.
       - alert: AlloyLogUnwritable
         expr: alloy_wal_unwritable > 0
         for: 1m
