@@ -25,6 +25,7 @@ LOST = {"scrape lost", "delta lost", "spans not counted"}
 COUNTED_TWICE = {"delta counted twice", "spans counted twice"}
 SPANS_LOST = {"span lost", "trace incomplete"}
 SLOTS_DOUBLED = {"slot scraped twice", "slot stored twice"}
+DOUBLED = SLOTS_DOUBLED | COUNTED_TWICE | {"line stored twice", "span stored twice"}
 
 
 def last_second(difference: Difference, evidence: Evidence) -> bool:
@@ -114,9 +115,12 @@ def repeated_push(difference: Difference, evidence: Evidence) -> bool:
 
 def machine_stalled(difference: Difference, evidence: Evidence) -> bool:
     """The whole machine stood still, as the drill has measured. After a long stall, members can take each other for dead."""
-    for stall in evidence.of("machine stalled"):
-        after_s = INTERVAL_S if stall.end - stall.begin < 1 else ISOLATION_S + DETECTION_S
-        if stall.covers(difference.at, INTERVAL_S + DECISION_WAIT_S * (difference.kind in SPANS_LOST), after_s):
+    stalls = evidence.of("machine stalled")
+    for stall in stalls:
+        is_long = sum(other.end - other.begin for other in stalls if other.covers(stall.begin, 3, 3)) > 1
+        if stall.covers(difference.at, INTERVAL_S + DECISION_WAIT_S * (difference.kind in SPANS_LOST), INTERVAL_S):
+            return True
+        if is_long and difference.at <= stall.end + ISOLATION_S + DETECTION_S and was_undelivered(difference, evidence, stall.begin - INTERVAL_S):
             return True
     return False
 
@@ -130,10 +134,10 @@ ALLOWED: list[tuple[str, set[str], Callable[[Difference, Evidence], bool]]] = [
     ("the owner cannot do the work", {"slot not scraped", "scrape lost", "slot scraped twice"}, takeover),
     ("a volume is lost without a handover", LOST | SPANS_LOST, volume_lost),
     ("a member stays away longer than the backlog wait", LOST, away_too_long),
-    ("both sides of a split work", LOST | SLOTS_DOUBLED | COUNTED_TWICE | {"line stored twice"}, both_sides),
+    ("both sides of a split work", LOST | DOUBLED - {"span stored twice"}, both_sides),
     ("a trace is decided in two places", {"trace incomplete"}, decided_apart),
     ("a client repeats a request", COUNTED_TWICE | {"span stored twice"}, repeated_push),
-    ("the machine has stalled", LOST | SLOTS_DOUBLED | {"slot not scraped", "false up = 0", "trace incomplete", "line stored twice"}, machine_stalled),
+    ("the machine has stalled", LOST | DOUBLED | {"slot not scraped", "false up = 0", "trace incomplete"}, machine_stalled),
 ]
 
 

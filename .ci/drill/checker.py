@@ -3,7 +3,6 @@
 import collections
 import dataclasses
 import math
-import statistics
 from collections.abc import Iterator
 
 from .evidence import DECISION_WAIT_S, GROUP, INTERVAL_S, TARGETS, Answer, Arrival, Evidence, Push
@@ -34,8 +33,7 @@ def differences(evidence: Evidence) -> list[Difference]:
 def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
     """Each slot must have one answer, and its sample."""
     subject, ups = f"target {target}", evidence.ups[target]
-    # A late scrape has its own time, between its slot and the next one. All others have the time of their slot.
-    phase_ms = statistics.mode(round(at * 1000) % (INTERVAL_S * 1000) for at, _ in ups)
+    phase_ms = phase_of([at for at, _ in ups])
     slots: dict[int, list[Answer]] = collections.defaultdict(list)
     for answer in evidence.answers:
         if answer.target == target:
@@ -57,6 +55,17 @@ def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
     for at, value in ups:
         if value == 0 and at > evidence.begin:
             yield Difference("false up = 0", subject, at)
+
+
+def phase_of(timestamps: list[float]) -> int:
+    """Returns the offset of a target's slots in the interval. A scrape has the time of its slot or, if it is late, its own."""
+    interval_ms = INTERVAL_S * 1000
+    offsets = collections.Counter(round(at * 1000) % interval_ms for at in timestamps)
+    (most_frequent, count), = offsets.most_common(1)
+    if count > 3:
+        return most_frequent
+    # On a busy machine almost all scrapes are late.
+    return min(offsets, key=lambda phase: sum((offset - phase) % interval_ms for offset in offsets.elements()))
 
 
 def slot_of(at: float, phase_ms: int) -> int:
