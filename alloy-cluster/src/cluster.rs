@@ -18,8 +18,8 @@ use crate::place::{Lookup, Place};
 use crate::swim::check_metadata;
 use crate::udp::Udp;
 use crate::{
-    Error, Hint, KeyRing, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused, Swim, SwimConfig,
-    Timing, Transport, View,
+    Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused, Swim,
+    SwimConfig, Timing, Transport, View,
 };
 
 /// Largest number of calls that wait for the driver. Messages beyond this limit are dropped and
@@ -253,7 +253,7 @@ fn assemble(
     let (incoming, incoming_queue) = mpsc::channel(INCOMING_MAX);
     let (events, event_queue) = mpsc::channel(EVENTS_MAX);
     let (view, views) = watch::channel(swim.view().clone());
-    let counters = Arc::new(Counters::default());
+    let counters = Arc::new(Counters { lease: Mutex::new(Some(swim.lease())), ..Counters::default() });
     let cluster = Cluster {
         me: config.node.clone(),
         views,
@@ -358,6 +358,18 @@ impl Cluster {
         // Sending fails only after the driver has ended. Nobody reads the events then.
         let _ended = self.commands.send(Command::Tell(event)).await;
         Err(view)
+    }
+
+    /// Returns the node's current lease, for [`Handover::may_act`](crate::Handover::may_act).
+    pub fn lease(&self) -> Lease {
+        let lease = self.counters.lease.lock().expect("no code panics while holding it");
+        lease.clone().expect("it is set when the node is created")
+    }
+
+    /// Returns true if [`ClusterConfig::join`] has led to an address of another node, or has a name that could not be
+    /// resolved. A node that is alone although this is true may have started before its cluster.
+    pub fn expects_members(&self) -> bool {
+        self.counters.has_candidates.load(Ordering::Relaxed)
     }
 
     /// Returns the node's counters.

@@ -1,9 +1,9 @@
 //! Counters that the handle, the driver and the links share.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::{PeerProblem, Refused, SwimStats};
+use crate::{Lease, PeerProblem, Refused, SwimStats};
 
 /// The counters of a node since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct Traffic {
 pub(crate) struct Counters {
     pub(crate) swim: Mutex<SwimStats>,
     pub(crate) refused: Mutex<Refused>,
+    /// The lease as of the driver's last step.
+    pub(crate) lease: Mutex<Option<Lease>>,
     pub(crate) frames_sent: AtomicU64,
     pub(crate) frames_received: AtomicU64,
     pub(crate) frames_dropped: AtomicU64,
@@ -53,6 +55,8 @@ pub(crate) struct Counters {
     pub(crate) open_streams: AtomicU64,
     /// Incoming links that this node opened itself, because one of the addresses to join is its own.
     pub(crate) links_to_self: AtomicU64,
+    /// True if the places to join contain an address of another node, or a name that could not be resolved yet.
+    pub(crate) has_candidates: AtomicBool,
     pub(crate) problems: Mutex<Vec<PeerProblem>>,
     /// The largest difference between this node's clock and that of another member, in milliseconds.
     pub(crate) clock_offset_ms: AtomicI64,

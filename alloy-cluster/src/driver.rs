@@ -83,9 +83,6 @@ pub struct Driver {
     /// for `isolation_patience`.
     hint: Vec<SocketAddr>,
     isolation_patience: Duration,
-    /// True if `join` contains an address of another node, or a name that could not be resolved
-    /// yet.
-    has_candidates: bool,
     is_looked_up: bool,
     /// The callers that wait until this node has joined and becomes active.
     waiting: Vec<oneshot::Sender<()>>,
@@ -150,7 +147,6 @@ impl Driver {
             join_timeout: config.join_timeout,
             hint: config.hint.members().iter().map(|(_, address)| *address).collect(),
             isolation_patience: config.timing.isolation_patience,
-            has_candidates: false,
             is_looked_up: false,
             waiting: Vec::new(),
             leaving: None,
@@ -326,6 +322,7 @@ impl Driver {
     /// Processes all output of the membership protocol.
     async fn drain(&mut self) {
         self.activate();
+        *self.counters.lease.lock().expect("no code panics while holding it") = Some(self.swim.lease());
         self.send_packets().await;
         while let Some((to, payload)) = self.swim.poll_message() {
             self.push_frame(&to, Frame::State(payload));

@@ -9,7 +9,7 @@ use crate::node::Life;
 use crate::{NodeName, View};
 
 /// Largest number of members in a hint. Each takes 28 bytes plus its name.
-const MEMBERS_MAX: usize = 20_000;
+pub(crate) const MEMBERS_MAX: usize = 20_000;
 const MAGIC: [u8; 4] = *b"ALCH";
 const VERSION: u8 = 1;
 

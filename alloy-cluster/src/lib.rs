@@ -40,6 +40,7 @@ mod codec;
 #[cfg(feature = "tokio")]
 mod frame;
 mod hint;
+mod lease;
 mod packet;
 mod seal;
 mod timers;
@@ -88,11 +89,12 @@ pub use config::Timing;
 pub use error::Error;
 pub use event::ClusterEvent;
 pub use handover::{
-    Activity, Event, Handover, HandoverOptions, HandoverStats, KeyStatus, Origin, STATE_BYTES_MAX, Trust,
-    Version,
+    Activity, Event, Handover, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind, KeyStatus, Origin,
+    STATE_BYTES_MAX, Trust, Version,
 };
 pub use hint::Hint;
 pub use key::StableKey;
+pub use lease::Lease;
 pub use membership::{Membership, Solo};
 pub use node::{Node, NodeName};
 pub use problem::{PeerProblem, ProblemKind};

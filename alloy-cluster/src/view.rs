@@ -70,10 +70,12 @@ impl Member {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     pub(crate) epoch: u64,
+    /// The number of times that this node was stalled or cut off for so long that the others may have taken its keys.
+    pub(crate) interruptions: u64,
     pub(crate) content: Arc<Content>,
 }
 
-/// All data of a view except its epoch. Simulated nodes with equal views share it.
+/// All data of a view that is the same on all nodes. Simulated nodes with equal views share it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Content {
     members: Vec<Member>,
@@ -92,7 +94,8 @@ impl View {
         members.dedup_by(|a, b| a.node.name == b.node.name);
         let digest = digest(&members);
         let name_hashes = members.iter().map(|member| member.node.name.hash()).collect();
-        View { epoch, content: Arc::new(Content { members, name_hashes, digest, versions: Vec::new() }) }
+        let content = Arc::new(Content { members, name_hashes, digest, versions: Vec::new() });
+        View { epoch, interruptions: 0, content }
     }
 
     /// Adds the highest version of the protocol that each member speaks.

@@ -8,14 +8,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until, timeout, timeout_at};
 
 use self::jobs::{Jobs, Shared};
 pub use self::jobs::{KeyState, StopSignal};
 use crate::{
-    Cluster, Error, Event, Handover, HandoverOptions, HandoverStats, Incoming, Key, Membership, Phase,
-    Rendezvous, View,
+    Cluster, Error, Event, Handover, HandoverOptions, HandoverStats, Incoming, Key, KeyProblem, Membership,
+    Phase, Rendezvous, Version, View,
 };
 
 /// Time for which an idle worker sleeps if nothing happens.
@@ -106,9 +107,9 @@ impl Worker {
     /// Creates a worker with a handover that has its own options, sharder, keys or states.
     pub fn with_handover(cluster: Cluster, name: &str, handover: Handover) -> Worker {
         Worker {
+            shared: Arc::new(Shared::new(handover, cluster.clone())),
             cluster,
             name: name.to_owned(),
-            shared: Arc::new(Shared::new(handover)),
             incoming: None,
             patience: Duration::from_secs(10),
         }
@@ -184,6 +185,26 @@ impl WorkerHandle {
     /// kept for a while.
     pub fn set_keys(&self, keys: impl IntoIterator<Item = Key>) {
         self.shared.change(|handover, now| handover.set_keys(now, keys));
+    }
+
+    /// Reports that this node cannot work on any key; see [`Handover::report_failure`].
+    pub fn report_failure(&self) {
+        self.shared.change(Handover::report_failure);
+    }
+
+    /// Reports that this node could work again; see [`Handover::report_success`].
+    pub fn report_success(&self) {
+        self.shared.change(Handover::report_success);
+    }
+
+    /// Returns the newest state of a key with its version, to save it for [`Handover::restore`].
+    pub fn state(&self, key: Key) -> Option<(Version, Bytes)> {
+        self.shared.look(|handover| handover.state(key))
+    }
+
+    /// Returns the keys whose owners do not know them or cannot work; see [`Handover::key_problems`].
+    pub fn key_problems(&self) -> Vec<KeyProblem> {
+        self.shared.look(Handover::key_problems)
     }
 
     /// Returns the counters of the worker's handover.

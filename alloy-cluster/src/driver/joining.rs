@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Driver;
@@ -55,12 +56,12 @@ impl Driver {
             Ok(addresses) => {
                 self.unresolved.remove(&address);
                 let mine = self.swim.view().address(&self.receiver.me);
-                self.has_candidates |= found_another(&addresses, mine);
+                self.counters.has_candidates.fetch_or(found_another(&addresses, mine), Ordering::Relaxed);
                 self.checks.candidates.extend(&addresses);
                 self.swim.handle_join(Instant::now(), &addresses);
             }
             Err(error) => {
-                self.has_candidates = true;
+                self.counters.has_candidates.store(true, Ordering::Relaxed);
                 if self.unresolved.insert(address.clone()) {
                     self.tell(ClusterEvent::JoinFailed { address, reason: error.to_string() });
                 }
@@ -77,9 +78,9 @@ impl Driver {
     /// members.
     pub(super) fn activate(&mut self) {
         let is_late = self.started.elapsed() >= self.patience();
+        let has_candidates = self.counters.has_candidates.load(Ordering::Relaxed);
         let has_nobody_to_wait_for = self.hint.is_empty()
-            && (self.join.is_empty()
-                || (self.is_looked_up && self.lookups.is_empty() && !self.has_candidates));
+            && (self.join.is_empty() || (self.is_looked_up && self.lookups.is_empty() && !has_candidates));
         let is_ready = self.swim.is_joined() || is_late || has_nobody_to_wait_for;
         if self.waiting.is_empty() || !is_ready {
             return;

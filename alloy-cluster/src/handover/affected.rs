@@ -8,7 +8,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::machine::{Entry, Handover, Role};
+use super::entry::{Entry, Role};
+use super::machine::Handover;
 use crate::{Key, Member, NodeName, Phase, Rank, View};
 
 /// Number of keys below which all keys are checked, because the preparation would cost as much.

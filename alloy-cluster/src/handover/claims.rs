@@ -11,7 +11,8 @@
 
 use std::time::Instant;
 
-use super::machine::{Handover, Held, REMIND_INTERVAL, Role, Source, TICK};
+use super::entry::{Held, Role, Source};
+use super::machine::{Handover, REMIND_INTERVAL, TICK};
 use super::types::{Event, Origin, Trust, Version};
 use super::wire::{Answer, AnswerKind, Copy};
 use crate::{Key, NodeName, Phase};
@@ -49,6 +50,7 @@ impl Handover {
         let (owner, successor) = self.placed(key);
         let phase = self.phase();
         let is_last = owner.is_none() && self.is_last();
+        let (is_waiting, is_deleted) = (self.restart.is_waiting(), self.eligibility.deleted.contains(&key));
         let me = self.me.clone();
         let entry = self.entry(now, key);
         let keeper_before = entry.keeper(&me).cloned();
@@ -58,7 +60,9 @@ impl Handover {
         let is_mine = entry.wanted && phase == Phase::Active && owner.as_ref() == Some(&me);
         match &entry.role {
             Role::Acting => {
-                if !entry.wanted || phase == Phase::Joining || is_last {
+                // A key of another member continues until that member claims it, which it does not for a deleted key.
+                let must_stop = if is_mine { entry.is_in_doubt } else { is_deleted };
+                if !entry.wanted || phase == Phase::Joining || is_last || must_stop {
                     self.stop(now, key, None);
                 } else if is_mine {
                     entry.misplaced_since = None;
@@ -77,8 +81,13 @@ impl Handover {
                 self.set_role(now, key, Role::Idle);
                 self.answer_early_claim(key);
             }
-            Role::Idle if is_mine => self.begin(now, key, owner_before, successor_before),
-            Role::Idle => self.answer_early_claim(key),
+            Role::Idle if is_mine && !is_waiting => self.begin(now, key, owner_before, successor_before),
+            Role::Idle => {
+                self.answer_early_claim(key);
+                if owner != owner_before {
+                    self.send_saved(now, key);
+                }
+            }
         }
     }
 
@@ -130,7 +139,7 @@ impl Handover {
         self.claim(now, key, waiting, asked);
     }
 
-    fn others(&self) -> Vec<NodeName> {
+    pub(super) fn others(&self) -> Vec<NodeName> {
         let names = self.view.members().iter().map(|member| &member.node.name);
         names.filter(|name| **name != self.me).cloned().collect()
     }
@@ -207,6 +216,8 @@ impl Handover {
                 let origin = match source {
                     _ if copy.state.is_none() => Origin::Fresh,
                     Source::Own => Origin::Restored,
+                    Source::Saved if copy.writer == me => Origin::Restored,
+                    Source::Saved => Origin::Replica { of: copy.writer, last_heard: None },
                     Source::Writer => Origin::Handed { from: copy.writer },
                     Source::Replica { heard } => Origin::Replica { of: copy.writer, last_heard: heard },
                 };
@@ -225,6 +236,7 @@ impl Handover {
         *counter += 1;
         debug_assert!(view.member(&self.me).is_some(), "only an active member starts");
         self.set_role(now, key, Role::Acting);
+        self.restart.note_change(key);
         self.events.push_back(Event::Start { key, state, origin });
         self.replicas.forget_key(key);
         self.mark_changed(now, key);
@@ -245,21 +257,26 @@ impl Handover {
             entry.write(me.clone(), state);
         }
         if let Some(incoming) = entry.incoming.take()
-            && entry.version().is_none_or(|version| incoming.copy.version > version)
+            && entry.is_outranked_by(&incoming)
         {
             entry.copy = Some(*incoming);
         }
+        self.restart.note_change(key);
         let owner = entry.owner.clone();
-        let wanted = entry.wanted;
+        let (wanted, was_in_doubt) = (entry.wanted, std::mem::take(&mut entry.is_in_doubt));
         self.set_role(now, key, Role::Idle);
         if wanted && is_active && owner.as_ref() == Some(&me) {
-            return self.start(now, key, Knowledge::Certain);
+            // A key that has to wait for other members is claimed when the wait ends.
+            return match was_in_doubt || self.restart.is_waiting() {
+                true => self.place(now, key),
+                false => self.start(now, key, Knowledge::Certain),
+            };
         }
         for claimant in claimants {
             // If the owner has changed since the claim, the claimant will learn this from its view, and the new
             // owner will send its own claim.
             if !wanted || owner.as_ref() == Some(&claimant) {
-                self.hand_to(now, &claimant, key);
+                self.hand_to(now, &claimant, key, AnswerKind::Stopped);
             }
         }
         self.answer_early_claim(key);
@@ -270,24 +287,26 @@ impl Handover {
     fn answer_early_claim(&mut self, key: Key) {
         let Some(entry) = self.entries.get_mut(&key) else { return };
         if let Some(claimant) = entry.wanted_by.take() {
-            let copy = entry.copy.as_ref().map(|held| held.copy.clone());
-            self.outbox.answer(&claimant, key, AnswerKind::Idle, copy);
+            self.answer_idle(&claimant, key);
         }
     }
 
+    fn answer_idle(&mut self, claimant: &NodeName, key: Key) {
+        let held = self.entries.get(&key).and_then(|entry| entry.copy.as_ref());
+        let copy = held.map(|held| held.copy.clone());
+        self.outbox.answer(claimant, key, self.idle_answer(claimant, key), copy);
+    }
+
     pub(super) fn handle_claim(&mut self, now: Instant, from: &NodeName, key: Key) {
+        if self.restart.is_loading {
+            return self.outbox.answer(from, key, AnswerKind::Wait, None);
+        }
+        self.note_known(now, from, key);
         self.loan_claimed(now, from, key);
-        let Some(entry) = self.entries.get_mut(&key) else {
-            self.outbox.answer(from, key, AnswerKind::Idle, None);
-            return;
-        };
+        let Some(entry) = self.entries.get_mut(&key) else { return self.answer_idle(from, key) };
         let is_theirs = !entry.wanted || entry.owner.as_ref() == Some(from);
         match &mut entry.role {
-            Role::Idle => {
-                let copy = entry.copy.as_ref().map(|held| held.copy.clone());
-                self.outbox.answer(from, key, AnswerKind::Idle, copy);
-                return;
-            }
+            Role::Idle => return self.answer_idle(from, key),
             Role::Acting if is_theirs => self.stop(now, key, Some(from.clone())),
             Role::Stopping { claimants } if is_theirs => {
                 if !claimants.contains(from) {
@@ -312,6 +331,7 @@ impl Handover {
             return;
         }
         match &mut entry.role {
+            Role::Idle if self.restart.is_waiting() => {}
             Role::Idle => self.claim(now, key, vec![from.clone()], Asked::OwnerBefore),
             Role::Claiming(claim) => {
                 if !claim.waiting.contains(from) {
@@ -327,30 +347,42 @@ impl Handover {
     pub(super) fn handle_answer(&mut self, now: Instant, from: &NodeName, answer: Answer) {
         let Answer { key, kind, copy } = answer;
         let claim_timeout = self.options.claim_timeout;
-        if kind == AnswerKind::Stopped {
+        if matches!(kind, AnswerKind::Stopped | AnswerKind::Saved) {
             self.confirm(from, key);
         }
         let Some(entry) = self.entries.get_mut(&key) else { return };
         if let Some(copy) = copy {
-            let is_writers = copy.writer == *from && kind != AnswerKind::Wait;
-            let source = if is_writers { Source::Writer } else { Source::Replica { heard: None } };
+            let is_writers = copy.writer == *from && matches!(kind, AnswerKind::Idle | AnswerKind::Stopped);
+            let source = match kind {
+                AnswerKind::Saved => Source::Saved,
+                _ if is_writers => Source::Writer,
+                _ => Source::Replica { heard: None },
+            };
             if is_writers
                 && let Some(held) = entry.copy.as_mut().filter(|held| held.copy == copy)
-                && held.source != Source::Own
+                && matches!(held.source, Source::Replica { .. })
             {
                 // The copy that this node already has turns out to be the final state of its writer.
                 held.source = Source::Writer;
             }
-            if entry.version().is_none_or(|version| copy.version > version) {
-                let held = Held { copy, source };
+            let held = Held { copy, source };
+            if entry.is_outranked_by(&held) {
                 match &entry.role {
-                    Role::Idle | Role::Claiming(_) => entry.copy = Some(held),
+                    Role::Idle | Role::Claiming(_) => {
+                        entry.copy = Some(held);
+                        self.restart.note_change(key);
+                    }
                     Role::Acting => {
                         entry.incoming = Some(Box::new(held));
                         self.stats.conflicts += 1;
                         return self.stop(now, key, None);
                     }
-                    Role::Stopping { .. } => entry.incoming = Some(Box::new(held)),
+                    Role::Stopping { .. } => {
+                        if entry.incoming.as_ref().is_none_or(|known| held.copy.version > known.copy.version)
+                        {
+                            entry.incoming = Some(Box::new(held));
+                        }
+                    }
                 }
             }
         }
@@ -362,7 +394,7 @@ impl Handover {
                     claim.deadline = (now + claim_timeout).min(claim.give_up);
                 }
             }
-            AnswerKind::Idle => {
+            AnswerKind::Idle | AnswerKind::Saved => {
                 let before = claim.waiting.len();
                 claim.waiting.retain(|name| name != from);
                 if claim.waiting.is_empty() && before > 0 {
@@ -406,7 +438,7 @@ impl Handover {
 
     /// Changes the role of a key. All changes go through this function, which also updates the counters and
     /// indexes.
-    fn set_role(&mut self, now: Instant, key: Key, role: Role) {
+    pub(super) fn set_role(&mut self, now: Instant, key: Key, role: Role) {
         let entry = self.entries.get_mut(&key).expect("only a known key changes its role");
         let is_claiming = matches!(role, Role::Claiming(_));
         let is_acting = matches!(role, Role::Acting);

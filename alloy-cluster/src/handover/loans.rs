@@ -17,9 +17,10 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use super::machine::{Handover, Role};
+use super::entry::Role;
+use super::machine::Handover;
 use super::types::Activity;
-use crate::{Key, NodeName, Phase, Rank};
+use crate::{Key, NodeName, Phase};
 
 /// The state of a loan between the owner of a key and the member that acts on it instead. The names are boxed,
 /// because only a few of tens of thousands of keys have one.
@@ -43,10 +44,8 @@ impl Handover {
     /// member in rank, 1 the one after it, and so on. After the last member, the first one follows
     /// again. A borrowed key is given back.
     pub fn cannot(&mut self, now: Instant, key: Key, attempt: usize) -> Option<NodeName> {
-        let mut rank = Rank::new();
-        self.sharder.rank(key, &self.view, self.view.members().len(), &mut rank);
-        let names = rank.into_iter().map(|index| &self.view.members()[index].node.name);
-        let others: Vec<NodeName> = names.filter(|name| **name != self.me).cloned().collect();
+        let mut others = self.first_ranked(key, self.view.members().len());
+        others.retain(|name| *name != self.me && self.is_eligible(name, key));
         let entry = self.entries.get_mut(&key)?;
         if !matches!(entry.role, Role::Acting) {
             return None;
@@ -110,16 +109,17 @@ impl Handover {
     /// is no longer valid under this view.
     pub(super) fn placed(&mut self, key: Key) -> (Option<NodeName>, Option<NodeName>) {
         let (owner, successor) = self.ranked(key);
-        let (view, me) = (self.view.clone(), self.me.clone());
-        let Some(entry) = self.entries.get_mut(&key) else { return (owner, successor) };
-        let is_active =
-            |name: &NodeName| view.member(name).is_some_and(|member| member.phase == Phase::Active);
+        let me = self.me.clone();
+        let Some(entry) = self.entries.get(&key) else { return (owner, successor) };
         let stays = entry.wanted
             && match &entry.loan {
                 Loan::None => false,
-                Loan::Offered(to) | Loan::Lent(to) => owner.as_ref() == Some(&me) && is_active(to),
-                Loan::Asked(from) | Loan::Borrowed(from) => owner.as_ref() == Some(&**from) && is_active(&me),
+                Loan::Offered(to) | Loan::Lent(to) => owner.as_ref() == Some(&me) && self.can_borrow(to, key),
+                Loan::Asked(from) | Loan::Borrowed(from) => {
+                    owner.as_ref() == Some(&**from) && self.can_borrow(&me, key)
+                }
             };
+        let entry = self.entries.get_mut(&key).expect("it was found above");
         if !stays {
             entry.loan = Loan::None;
         }
@@ -128,6 +128,11 @@ impl Handover {
             Loan::Borrowed(_) => (Some(me), owner),
             Loan::None | Loan::Offered(_) | Loan::Asked(_) => (owner, successor),
         }
+    }
+
+    fn can_borrow(&self, name: &NodeName, key: Key) -> bool {
+        self.view.member(name).is_some_and(|member| member.phase == Phase::Active)
+            && self.is_eligible(name, key)
     }
 
     pub(super) fn handle_offer(&mut self, from: &NodeName, key: Key) {

@@ -6,16 +6,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::ability::Failures;
 use super::confirmations::Unconfirmed;
-use super::loans::Loan;
+use super::eligibility::Eligibility;
+use super::entry::{Entry, Held, Role};
+use super::key_sets::KeySets;
 use super::outbox::Outbox;
 use super::replicas::Replicas;
 use super::rules::{OtherRules, Rules};
+use super::saved::Restart;
 use super::types::{Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version};
-use super::wire::{Copy, Message};
+use super::wire::Message;
 use crate::codec::CodecError;
 use crate::event::ClusterEvent;
-use crate::{Key, NodeName, Phase, Rank, Sharder, View};
+use crate::{Key, NodeName, Phase, Sharder, View};
 
 /// Interval at which the deadlines of claims are checked while there are any. Deadlines are exact to this time.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -36,10 +40,14 @@ const FORGET_TICK: Duration = Duration::from_secs(30);
 /// 3. After a crash, a key starts with a copy that is at most one replicate interval and one message old.
 /// 4. An owner that does not answer causes a delay of at most `claim_timeout`. An owner that answers but does not stop
 ///    causes a delay of at most `claim_patience`.
+/// 5. A key that its owner does not know, or whose owner [cannot work](Handover::report_failure), goes to the next
+///    member in rank that knows it and can work.
+/// 6. A node that was stalled or cut off claims its keys again [before it acts](Handover::may_act).
+/// 7. [Saved states](Handover::expect_saved_states) survive a restart of all members in any order.
 ///
 /// During a partition, both sides may act on a key. After it, the owner keeps the newer state.
 ///
-/// A handover needs about 250 bytes plus the state (at most 64 KiB) for each key of the set, and for at most
+/// A handover needs about 270 bytes plus the state (at most 64 KiB) for each key of the set, and for at most
 /// `unknown_keys_max` other keys.
 pub struct Handover {
     pub(super) me: NodeName,
@@ -55,6 +63,10 @@ pub struct Handover {
     pub(super) misplaced: BTreeSet<Key>,
     pub(super) asked: BTreeSet<Key>,
     pub(super) unconfirmed: Unconfirmed,
+    pub(super) restart: Restart,
+    pub(super) failures: Failures,
+    pub(super) key_sets: KeySets,
+    pub(super) eligibility: Eligibility,
     pub(super) rules: Rules,
     pub(super) other_rules: OtherRules,
     pub(super) reports: VecDeque<ClusterEvent>,
@@ -63,76 +75,6 @@ pub struct Handover {
     pub(super) remind_at: Option<Instant>,
     unknown: usize,
     forget_at: Option<Instant>,
-}
-
-/// The data about one key.
-pub(super) struct Entry {
-    pub(super) wanted: bool,
-    pub(super) owner: Option<NodeName>,
-    pub(super) successor: Option<NodeName>,
-    pub(super) role: Role,
-    pub(super) loan: Loan,
-    pub(super) since: Instant,
-    pub(super) copy: Option<Held>,
-    /// A newer state from another node that also acted on the key. This node takes it over once it has stopped.
-    pub(super) incoming: Option<Box<Held>>,
-    /// The member that claimed the key before it was the owner in this node's view.
-    pub(super) wanted_by: Option<Box<NodeName>>,
-    pub(super) misplaced_since: Option<Instant>,
-}
-
-pub(super) enum Role {
-    Idle,
-    /// The claim is boxed because only a few keys have one.
-    Claiming(Box<super::claims::Claim>),
-    Acting,
-    Stopping {
-        claimants: Vec<NodeName>,
-    },
-}
-
-/// A state with its source.
-#[derive(Clone)]
-pub(super) struct Held {
-    pub(super) copy: Copy,
-    pub(super) source: Source,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    /// The state was written by this node, or offered from its disk.
-    Own,
-    /// The state came from its writer, which no longer acts on the key.
-    Writer,
-    /// The writer sent the state while it was acting on the key.
-    Replica { heard: Option<Instant> },
-}
-
-impl Entry {
-    fn new(now: Instant) -> Self {
-        Entry {
-            wanted: false,
-            owner: None,
-            successor: None,
-            role: Role::Idle,
-            loan: Loan::None,
-            since: now,
-            copy: None,
-            incoming: None,
-            wanted_by: None,
-            misplaced_since: None,
-        }
-    }
-
-    /// Returns the member that keeps a copy while `me` acts on the key. This is the successor, or if `me` is the
-    /// successor, the owner that has not claimed the key yet.
-    pub(super) fn keeper(&self, me: &NodeName) -> Option<&NodeName> {
-        [&self.successor, &self.owner].into_iter().flatten().find(|name| *name != me)
-    }
-
-    pub(super) fn version(&self) -> Option<Version> {
-        self.copy.as_ref().map(|held| held.copy.version)
-    }
 }
 
 impl Handover {
@@ -152,6 +94,10 @@ impl Handover {
             misplaced: BTreeSet::new(),
             asked: BTreeSet::new(),
             unconfirmed: Unconfirmed::default(),
+            restart: Restart::default(),
+            failures: Failures::default(),
+            key_sets: KeySets::default(),
+            eligibility: Eligibility::default(),
             rules,
             other_rules: OtherRules::default(),
             reports: VecDeque::new(),
@@ -167,6 +113,7 @@ impl Handover {
     /// and their states are kept for `forget_after`.
     pub fn set_keys(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {
         let keys: BTreeSet<Key> = keys.into_iter().collect();
+        self.follow_keys(now, &keys);
         let gone: Vec<Key> = self
             .entries
             .iter()
@@ -182,7 +129,7 @@ impl Handover {
             let is_known = self.entries.contains_key(&key);
             let entry = self.entry(now, key);
             if !entry.wanted {
-                entry.wanted = true;
+                (entry.wanted, entry.wanted_at) = (true, now);
                 self.unknown -= usize::from(is_known);
                 self.place(now, key);
             }
@@ -199,15 +146,25 @@ impl Handover {
         });
         let restarted: BTreeSet<NodeName> = restarted.collect();
         let before = std::mem::replace(&mut self.view, view);
-        if is_same {
+        let is_interrupted = self.view.interruptions > before.interruptions;
+        if is_same && !is_interrupted {
             return;
         }
         let view = self.view.clone();
         self.outbox.retain(|name| view.member(name).is_some());
         self.unconfirmed.follow(&view);
         self.other_rules.retain(|name| view.member(name).is_some() && !restarted.contains(name));
-        for key in self.affected(&before) {
-            self.place(now, key);
+        let had_obstacles = self.has_obstacles();
+        self.follow_versions();
+        self.follow_members(now);
+        if is_interrupted {
+            self.ask_again(now);
+        }
+        self.follow_restart(now, &before);
+        if had_obstacles {
+            self.place_all(now);
+        } else {
+            self.affected(&before).into_iter().for_each(|key| self.place(now, key));
         }
         if !restarted.is_empty() {
             self.loans_forgotten(now, &restarted);
@@ -232,30 +189,27 @@ impl Handover {
         }
         let me = self.me.clone();
         let Some(entry) = self.entries.get_mut(&key) else { return };
-        if !matches!(entry.role, Role::Acting | Role::Stopping { .. }) {
+        if !entry.acts() {
             return;
         }
         entry.write(me, state);
+        self.restart.note_change(key);
         self.mark_changed(now, key);
     }
 
     /// Offers a state from this node's disk, with its version, that was saved before a restart. The state is used
-    /// if no newer one is known when the key starts.
+    /// if no newer one is known when the key starts. For a restart of all members, see
+    /// [`expect_saved_states`](Handover::expect_saved_states).
     pub fn offer_state(&mut self, now: Instant, key: Key, state: Bytes, version: Version) {
-        if state.len() > STATE_BYTES_MAX {
-            self.stats.states_refused += 1;
-            return;
-        }
-        let copy = Copy { version, writer: self.me.clone(), state: Some(state) };
         if self.has_room_for(key) {
-            self.keep_if_newer(now, key, Held { copy, source: Source::Own });
+            self.keep_saved(now, key, version, state);
         }
     }
 
     /// Discards the state of a key on which this node does not act.
     pub fn forget_state(&mut self, key: Key) {
         if let Some(entry) = self.entries.get_mut(&key)
-            && !matches!(entry.role, Role::Acting | Role::Stopping { .. })
+            && !entry.acts()
         {
             entry.copy = None;
         }
@@ -273,7 +227,10 @@ impl Handover {
         let is_member = *from != self.me && self.view.member(from).is_some();
         let message = if is_member { Message::decode(message) } else { Err(CodecError::Malformed) };
         match message {
-            Ok(Message::Claim(keys)) => keys.into_iter().for_each(|key| self.handle_claim(now, from, key)),
+            Ok(Message::Claim(keys)) => {
+                self.tell_expected(from);
+                keys.into_iter().for_each(|key| self.handle_claim(now, from, key));
+            }
             Ok(Message::Acting(keys)) => {
                 keys.into_iter().for_each(|key| self.handle_acting(now, from, key));
             }
@@ -285,6 +242,11 @@ impl Handover {
             Ok(Message::Replicated { batch }) => self.handle_replicated(from, batch),
             Ok(Message::Taken(keys)) => self.handle_taken(from, keys),
             Ok(Message::Rules(rules)) => self.handle_rules(from, rules),
+            Ok(Message::Expected(names)) => self.handle_expected(now, from, names),
+            Ok(Message::Established) => self.establish(now),
+            Ok(Message::Summary(summary)) => self.handle_summary(now, from, summary),
+            Ok(Message::Buckets { digest, sums }) => self.handle_buckets(from, digest, &sums),
+            Ok(Message::Keys(reply)) => self.handle_keys(now, from, reply),
             // A newer member does not rely on the receipt of such a message.
             Err(CodecError::Unknown) => {}
             Err(_) => self.stats.messages_refused += 1,
@@ -303,6 +265,8 @@ impl Handover {
             self.remind_owners(now);
         }
         self.replicate(now);
+        self.check_restart(now);
+        self.compare_keys(now);
         if self.forget_at.is_some_and(|at| at <= now) {
             self.forget_at = None;
             self.forget(now);
@@ -311,7 +275,8 @@ impl Handover {
 
     /// Returns the time at which [`handle_timeout`](Handover::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
-        [self.tick_at, self.remind_at, self.replicas.flush_at, self.forget_at].into_iter().flatten().min()
+        let deadlines = [self.tick_at, self.remind_at, self.replicas.flush_at, self.forget_at];
+        deadlines.into_iter().chain([self.restart.deadline(), self.key_sets.round_at]).flatten().min()
     }
 
     /// Returns the next request to the caller.
@@ -348,7 +313,6 @@ impl Handover {
     }
 
     fn status_of(&self, key: Key, entry: &Entry) -> KeyStatus {
-        let acts = matches!(entry.role, Role::Acting | Role::Stopping { .. });
         let activity = match &entry.role {
             Role::Idle => Activity::Idle,
             Role::Claiming(_) => Activity::Claiming,
@@ -363,7 +327,7 @@ impl Handover {
             stands_in_for: Self::stands_in_for(&entry.loan, activity),
             since: entry.since,
             misplaced_since: entry.misplaced_since,
-            replicated: if acts { self.replicas.acknowledged(key) } else { None },
+            replicated: if entry.acts() { self.replicas.acknowledged(key) } else { None },
             waiting_for: match &entry.role {
                 Role::Claiming(claim) => claim.waiting.clone(),
                 Role::Idle | Role::Acting | Role::Stopping { .. } => Vec::new(),
@@ -373,7 +337,7 @@ impl Handover {
     }
 
     /// Returns the newest known state with its version. Save both on disk, and pass them to
-    /// [`offer_state`](Handover::offer_state) after a restart.
+    /// [`restore`](Handover::restore) after a restart.
     pub fn state(&self, key: Key) -> Option<(Version, Bytes)> {
         let held = self.entries.get(&key)?.copy.as_ref()?;
         Some((held.copy.version, held.copy.state.clone()?))
@@ -430,12 +394,18 @@ impl Handover {
         self.view.member(&self.me).map_or(Phase::Joining, |member| member.phase)
     }
 
-    /// Returns the owner and the successor under the current view.
-    pub(super) fn ranked(&self, key: Key) -> (Option<NodeName>, Option<NodeName>) {
-        let mut rank = Rank::new();
-        self.sharder.rank(key, &self.view, 2, &mut rank);
-        let mut names = rank.into_iter().map(|index| self.view.members()[index].node.name.clone());
-        (names.next(), names.next())
+    /// Returns true if all members that own keys, or have owned some, speak this version of the protocol. The version of
+    /// a joining member may still be unknown.
+    pub(super) fn do_all_understand(&self, version: u8) -> bool {
+        let mut others = self.view.members().iter().filter(|member| member.node.name != self.me);
+        others
+            .all(|member| member.phase == Phase::Joining || self.view.understands(&member.node.name, version))
+    }
+
+    pub(super) fn place_all(&mut self, now: Instant) {
+        for key in self.entries.keys().copied().collect::<Vec<Key>>() {
+            self.place(now, key);
+        }
     }
 
     pub(super) fn entry(&mut self, now: Instant, key: Key) -> &mut Entry {
@@ -450,8 +420,9 @@ impl Handover {
     pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held) {
         let is_known = self.entries.contains_key(&key);
         let entry = self.entry(now, key);
-        if entry.version().is_none_or(|version| held.copy.version > version) {
+        if entry.is_outranked_by(&held) {
             entry.copy = Some(held);
+            self.restart.note_change(key);
         }
         if !is_known {
             self.unknown += 1;
@@ -475,15 +446,5 @@ impl Handover {
         self.replicas.forget_keys(|key| !entries.contains_key(key));
         self.unknown = self.entries.values().filter(|entry| !entry.wanted).count();
         self.schedule_forgetting(now);
-    }
-}
-
-impl Entry {
-    /// Stores the owner's next state with the next version.
-    pub(super) fn write(&mut self, me: NodeName, state: Bytes) {
-        let mut version = self.version().unwrap_or_default();
-        version.sequence += 1;
-        let copy = Copy { version, writer: me, state: Some(state) };
-        self.copy = Some(Held { copy, source: Source::Own });
     }
 }

@@ -4,10 +4,16 @@
 //! | --- | --- |
 //! | `types.rs` | options, events, origins, versions, status |
 //! | `machine.rs` | [`Handover`]: the functions that the caller uses |
+//! | `entry.rs` | what a handover knows about one key |
 //! | `affected.rs` | finds the keys that a new view affects |
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
 //! | `confirmations.rs` | states that were handed over, until the new owners have them |
 //! | `loans.rs` | keys that another member works on because their owner cannot |
+//! | `eligibility.rs` | the rank skips members that do not know a key or cannot work |
+//! | `key_sets.rs` | members compare their keys |
+//! | `ability.rs` | a member that cannot work at all |
+//! | `interruptions.rs` | a node that was stalled or cut off claims its keys again |
+//! | `saved.rs` | states on disk, and the wait for the members that have them |
 //! | `replicas.rs` | copies of the state on the successor |
 //! | `rules.rs` | members whose sharder or options differ |
 //! | `outbox.rs` | the waiting messages for each peer, combined into large ones |
@@ -25,18 +31,25 @@
 //! Every node has the same table of keys and evaluates it with its own view. A key can be idle on
 //! this node because another node is acting on it.
 
+mod ability;
 mod affected;
 mod claims;
 mod confirmations;
+mod eligibility;
+mod entry;
+mod interruptions;
+mod key_sets;
 mod loans;
 mod machine;
 mod outbox;
 mod replicas;
 mod rules;
+mod saved;
 mod types;
 mod wire;
 
 pub use machine::Handover;
 pub use types::{
-    Activity, Event, HandoverOptions, HandoverStats, KeyStatus, Origin, STATE_BYTES_MAX, Trust, Version,
+    Activity, Event, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind, KeyStatus, Origin,
+    STATE_BYTES_MAX, Trust, Version,
 };

@@ -2,6 +2,7 @@
 //! instead of one per key.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 
 use bytes::Bytes;
 
@@ -17,6 +18,8 @@ pub(super) struct Outbox {
 
 #[derive(Default)]
 struct Waiting {
+    /// Messages that precede all others, at most one of each kind.
+    first: Vec<Message>,
     claims: BTreeSet<Key>,
     acting: BTreeSet<Key>,
     offers: BTreeSet<Key>,
@@ -48,7 +51,7 @@ impl Outbox {
     /// arrives twice, "idle" must not replace "stopped", which contains more information.
     pub(super) fn answer(&mut self, to: &NodeName, key: Key, kind: AnswerKind, copy: Option<Copy>) {
         let answers = &mut self.waiting(to).answers;
-        let says_less = kind == AnswerKind::Idle
+        let says_less = matches!(kind, AnswerKind::Idle | AnswerKind::Saved)
             && answers.get(&key).is_some_and(|(waiting, _)| *waiting == AnswerKind::Stopped);
         if !says_less {
             answers.insert(key, (kind, copy));
@@ -57,6 +60,17 @@ impl Outbox {
 
     pub(super) fn message(&mut self, to: &NodeName, message: Message) {
         self.waiting(to).messages.push(message);
+    }
+
+    /// Queues a message that the receiver needs to judge claims and answers. It replaces a waiting one of its kind.
+    pub(super) fn first(&mut self, to: &NodeName, mut message: Message) {
+        let first = &mut self.waiting(to).first;
+        if let Some(index) = first.iter().position(|old| discriminant(old) == discriminant(&message))
+            && let (Message::Summary(old), Message::Summary(new)) = (first.remove(index), &mut message)
+        {
+            new.is_question |= old.is_question;
+        }
+        first.push(message);
     }
 
     /// Discards the messages for nodes that are no longer members.
@@ -92,9 +106,12 @@ impl Outbox {
 }
 
 impl Waiting {
-    /// Returns the next message. Answers come first, because no node acts on these keys until the
+    /// Returns the next message. Answers come early, because no node acts on these keys until the
     /// claimant has its answer.
     fn pop(&mut self) -> Option<Message> {
+        if !self.first.is_empty() {
+            return Some(self.first.remove(0));
+        }
         if !self.answers.is_empty() {
             let mut answers = Vec::new();
             let mut bytes = 0;

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::machine::{Handover, Held, Role, Source};
+use super::entry::{Held, Source};
+use super::machine::Handover;
 use super::types::Version;
 use super::wire::{AnswerKind, Copy, MESSAGE_BYTES, Message};
 use crate::{Key, NodeName};
@@ -75,9 +76,8 @@ impl Handover {
         let sent = &mut self.replicas.sent;
         self.replicas.changed.retain(|key| {
             let Some(entry) = entries.get(key) else { return false };
-            let acts = matches!(entry.role, Role::Acting | Role::Stopping { .. });
             let (Some(held), Some(keeper)) = (&entry.copy, entry.keeper(&self.me)) else { return false };
-            if !acts || held.copy.state.is_none() {
+            if !entry.acts() || held.copy.state.is_none() {
                 return false;
             }
             let is_in_flight = sent
@@ -152,10 +152,7 @@ impl Handover {
         let mut are_all_kept = true;
         for (key, copy) in copies {
             let term = copy.version.term;
-            let acts = self
-                .entries
-                .get(&key)
-                .is_some_and(|entry| matches!(entry.role, Role::Acting | Role::Stopping { .. }));
+            let acts = self.entries.get(&key).is_some_and(|entry| entry.acts());
             // If two members act on one key, this copy is ignored. The reminder to the owner
             // resolves the conflict after one of them has stopped.
             if !acts && self.has_room_for(key) {

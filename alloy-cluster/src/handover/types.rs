@@ -169,6 +169,30 @@ pub struct KeyStatus {
     pub version: Option<Version>,
 }
 
+/// A key on which the first member in rank does not act, because it does not know the key or cannot work.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyProblem {
+    /// The key.
+    pub key: Key,
+    /// The first member in rank.
+    pub owner: NodeName,
+    /// The consequence.
+    pub kind: KeyProblemKind,
+}
+
+/// The kinds of [`KeyProblem`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum KeyProblemKind {
+    /// This node acts on the key, because the owner does not know it.
+    UnknownToOwner,
+    /// This node acts on the key, because the owner cannot work.
+    OwnerCannotWork,
+    /// No member does the work: most members have dropped the key, or none of those that know it can work.
+    NoOwner,
+}
+
 /// The counters of a handover since its start, and its current numbers of keys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HandoverStats {

@@ -4,17 +4,24 @@
 //! ```text
 //! | version (1) | kind | ...
 //!   0 claim, 1 acting   | key (u64) ...
-//!   2 answer            | key | 0 idle, 1 stopped, 2 wait | copy ...
+//!   2 answer            | key | 0 idle, 1 stopped, 2 wait, 3 saved | copy ...
 //!   3 replicate         | batch (u64) | key | copy ...
 //!   4 replicated        | batch (u64) |
 //!   5 offer, 6 taken    | key (u64) ...
 //!   7 rules             | hash of the sharder (u64) | hash of the options (u64) |
+//!   8 expected          | name (text) ...
+//!   9 established       |
+//!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable | digest (u64) |
+//!  11 buckets           | digest (u64) | 128 sums (u32) |
+//!  12 keys              | the asker's digest (u64) | digest (u64) | one bit for each bucket (u128) | key (u64) ...
 //! copy: | 0 none | or | 1 | term (u64) | sequence (u64) | writer (text) | 0 | or ... | 1 | length (u32) | state |
 //! ```
-//! Messages of other kinds are skipped. Members of version 1 (`versions.rs`) know the kinds 0 to 5.
+//! Messages of other kinds are skipped. Members of version 1 (`versions.rs`) know the kinds 0 to 5, those of
+//! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::ability::Ability;
 use super::rules::Rules;
 use super::types::{STATE_BYTES_MAX, Version};
 use crate::codec::{CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64};
@@ -25,6 +32,8 @@ const VERSION: u8 = 1;
 /// Size at which a message is complete. A large cluster then needs few messages for its keys, and
 /// one message does not block the link for long. The last state may exceed this size.
 pub(super) const MESSAGE_BYTES: usize = 256 * 1024;
+/// Number of buckets into which the keys are divided for a comparison. One differing key of 50,000 costs 3 KiB.
+pub(super) const BUCKETS: usize = u128::BITS as usize;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
@@ -44,6 +53,34 @@ pub(super) enum Message {
     Rules(Rules),
     /// The sender has the states of these keys, which the receiver has handed over to it.
     Taken(Vec<Key>),
+    /// The sender has restarted, and starts no keys until these members are back.
+    Expected(Vec<NodeName>),
+    /// The sender has kept running, so the receiver need not wait for other members.
+    Established,
+    /// Whether the sender can work, and the digest of its keys.
+    Summary(Summary),
+    /// The sender asks for the receiver's keys in all buckets whose sums differ from these.
+    Buckets { digest: u64, sums: Box<[u32; BUCKETS]> },
+    /// The answer to `Buckets`.
+    Keys(BucketKeys),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Summary {
+    /// True if the sender asks for the receiver's summary.
+    pub(super) is_question: bool,
+    pub(super) ability: Ability,
+    pub(super) digest: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct BucketKeys {
+    /// The digest in the question.
+    pub(super) asked: u64,
+    pub(super) digest: u64,
+    /// One bit for each bucket that differs.
+    pub(super) buckets: u128,
+    pub(super) keys: Vec<Key>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +98,8 @@ pub(super) enum AnswerKind {
     Stopped = 1,
     /// The sender is still stopping, or the claimant is not the owner in the sender's view yet.
     Wait = 2,
+    /// The sender does not act on the key, and the copy is from a disk. This is also sent without a claim.
+    Saved = 3,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,6 +149,27 @@ impl Message {
                 out.put_u64_le(rules.sharder);
                 out.put_u64_le(rules.options);
             }
+            Message::Expected(names) => {
+                out.put_u8(8);
+                names.iter().for_each(|name| put_text(&mut out, name.as_str()));
+            }
+            Message::Established => out.put_u8(9),
+            Message::Summary(summary) => {
+                out.put_slice(&[10, u8::from(summary.is_question), summary.ability as u8]);
+                out.put_u64_le(summary.digest);
+            }
+            Message::Buckets { digest, sums } => {
+                out.put_u8(11);
+                out.put_u64_le(*digest);
+                sums.iter().for_each(|sum| out.put_u32_le(*sum));
+            }
+            Message::Keys(reply) => {
+                out.put_u8(12);
+                out.put_u64_le(reply.asked);
+                out.put_u64_le(reply.digest);
+                out.put_u128_le(reply.buckets);
+                reply.keys.iter().for_each(|key| out.put_u64_le(*key));
+            }
         }
         out.freeze()
     }
@@ -141,6 +201,27 @@ impl Message {
             6 => Ok(Message::Taken(take_keys(bytes)?)),
             4 => Ok(Message::Replicated { batch: take_u64(&mut bytes)? }),
             7 => Ok(Message::Rules(Rules { sharder: take_u64(&mut bytes)?, options: take_u64(&mut bytes)? })),
+            8 => {
+                let mut names = Vec::new();
+                while bytes.has_remaining() {
+                    names.push(take_name(&mut bytes)?);
+                }
+                Ok(Message::Expected(names))
+            }
+            9 => Ok(Message::Established),
+            10 => Ok(Message::Summary(take_summary(bytes)?)),
+            11 => {
+                let (digest, mut sums) = (take_u64(&mut bytes)?, Box::new([0; BUCKETS]));
+                for sum in sums.iter_mut() {
+                    *sum = take_u32(&mut bytes)?;
+                }
+                Ok(Message::Buckets { digest, sums })
+            }
+            12 => {
+                let (asked, digest) = (take_u64(&mut bytes)?, take_u64(&mut bytes)?);
+                let buckets = u128::from(take_u64(&mut bytes)?) | u128::from(take_u64(&mut bytes)?) << 64;
+                Ok(Message::Keys(BucketKeys { asked, digest, buckets, keys: take_keys(bytes)? }))
+            }
             _ => Err(CodecError::Unknown),
         }
     }
@@ -161,12 +242,24 @@ fn take_keys(mut bytes: &[u8]) -> Result<Vec<Key>, CodecError> {
     Ok(keys)
 }
 
+fn take_summary(mut bytes: &[u8]) -> Result<Summary, CodecError> {
+    let is_question = take_flag(&mut bytes)?;
+    let ability = match take_u8(&mut bytes)? {
+        0 => Ability::Able,
+        1 => Ability::Failing,
+        2 => Ability::Unable,
+        _ => return Err(CodecError::Malformed),
+    };
+    Ok(Summary { is_question, ability, digest: take_u64(&mut bytes)? })
+}
+
 fn take_answer(bytes: &mut &[u8]) -> Result<Answer, CodecError> {
     let key = take_u64(bytes)?;
     let kind = match take_u8(bytes)? {
         0 => AnswerKind::Idle,
         1 => AnswerKind::Stopped,
         2 => AnswerKind::Wait,
+        3 => AnswerKind::Saved,
         _ => return Err(CodecError::Malformed),
     };
     Ok(Answer { key, kind, copy: take_copy(bytes)? })
@@ -261,6 +354,12 @@ mod tests {
             Message::Acting(vec![]),
             Message::Offer(vec![3]),
             Message::Taken(vec![4]),
+            Message::Expected(vec!["a".into(), "b".into()]),
+            Message::Established,
+            Message::Summary(Summary { is_question: true, ability: Ability::Unable, digest: 8 }),
+            Message::Buckets { digest: 8, sums: Box::new(std::array::from_fn(|index| index as u32)) },
+            Message::Keys(BucketKeys { asked: 8, digest: 9, buckets: 1 << 100 | 2, keys: vec![1, 2] }),
+            Message::Answer(vec![answer(AnswerKind::Saved, Some(copy.clone()))]),
             Message::Rules(Rules { sharder: 5, options: 6 }),
             Message::Answer(vec![
                 answer(AnswerKind::Idle, None),

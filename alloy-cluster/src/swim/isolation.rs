@@ -13,10 +13,10 @@ use crate::ClusterEvent;
 
 /// Smallest number of other members for which isolation is assumed. A single silent member is more
 /// likely dead than this node is cut off.
-const OTHERS_MIN: usize = 2;
+pub(super) const OTHERS_MIN: usize = 2;
 
 pub(super) struct Isolation {
-    heard: Instant,
+    pub(super) heard: Instant,
     is_told: bool,
 }
 
@@ -30,6 +30,7 @@ impl Swim {
     /// Notes that a packet of another member has arrived.
     pub(super) fn hear(&mut self, now: Instant) {
         self.isolation.heard = now;
+        self.regain_contact();
         if self.isolation.is_told {
             self.isolation.is_told = false;
             // Members that were not heard in the meantime get the usual time to send a sign of

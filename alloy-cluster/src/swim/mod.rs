@@ -13,6 +13,7 @@
 //! | `suspicion.rs` | the suspected members, which are asked again until their time is over |
 //! | `watch.rs` | each node sends heartbeats to two others, so that the detection time has a limit |
 //! | `isolation.rs` | a node that hears no other member takes over no keys for a while |
+//! | `renewal.rs` | the lease: a node notices that it was stalled or is cut off |
 //! | `known.rs` | the last state that foca received for each name, because most incoming states are not new |
 //! | `by_name.rs` | a compact set with one value for each name |
 //! | `attributes.rs` | the attributes of the members, spread as numbered broadcasts |
@@ -28,6 +29,7 @@ mod protocol;
 mod receive;
 #[cfg(test)]
 mod recorded;
+mod renewal;
 mod roster;
 mod runtime;
 mod screen;

@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 use super::attributes::AttributeStore;
 use super::isolation::Isolation;
 use super::known::Known;
+use super::renewal::Renewal;
 use super::runtime::{Collected, foca_config, transmissions};
 use super::strangers::Strangers;
 use super::suspicion::{Due, Suspicions};
@@ -86,6 +87,7 @@ pub struct Swim {
     pub(super) suspicions: Suspicions,
     pub(super) watch: Watch,
     pub(super) isolation: Isolation,
+    pub(super) renewal: Renewal,
     pub(super) sealer: Sealer,
     pub(super) syncs: super::sync::Syncs,
     pub(super) packets: VecDeque<(SocketAddr, Bytes)>,
@@ -155,6 +157,7 @@ impl Swim {
             suspicions: Suspicions::default(),
             watch: Watch::default(),
             isolation: Isolation::new(now),
+            renewal: Renewal::new(now),
             sealer,
             syncs: super::sync::Syncs::default(),
             packets: VecDeque::new(),
@@ -275,6 +278,8 @@ impl Swim {
         if self.standing != Standing::Member {
             return;
         }
+        self.renew_lease(now);
+        self.check_contact(now);
         let stalled = self.poll_deadline().is_some_and(|due| now > due + self.timing.watch_interval / 2);
         if stalled {
             self.suspicions.grant_after_stall(now);

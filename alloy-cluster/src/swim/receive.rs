@@ -26,6 +26,7 @@ impl Swim {
         if self.standing != Standing::Member {
             return;
         }
+        self.renew_lease(now);
         match packet::open(&mut self.sealer, self.speaks, self.cluster, bytes) {
             Ok(packet) if packet.digest == NOTICE => self.strangers.note(now, from, packet.speaks),
             Ok(packet) => self.handle_opened(now, from, &packet),
@@ -58,6 +59,7 @@ impl Swim {
         if self.standing != Standing::Member {
             return;
         }
+        self.renew_lease(now);
         match FullState::decode(bytes) {
             Ok(state) => self.handle_state(now, from, state),
             Err(error) => self.count(error),

@@ -23,7 +23,8 @@ impl Swim {
             let others = identities.iter().map(|identity| member_of(identity, known.get(&identity.name)));
             others.chain([self.my_member()]).collect()
         });
-        let next = View::new(self.view.epoch() + 1, members);
+        let next =
+            View { interruptions: self.view.interruptions, ..View::new(self.view.epoch() + 1, members) };
         let next = self.attributes.with(|known| {
             next.with_versions(|member| match known.get(&member.node.name) {
                 _ if member.node.name == self.mine.name => self.speaks.highest,
@@ -51,7 +52,11 @@ impl Swim {
         }
         self.attributes.prune(|name| next.member(name).is_some());
         self.known.prune(ATTRIBUTES_MAX);
+        let was_alone = self.view.members().len() == 1;
         self.view = Arc::new(next);
+        if was_alone {
+            self.regain_contact();
+        }
         self.view_changed_at = now;
         self.follow_size();
         self.gossip_soon(now);

@@ -4,6 +4,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `network.rs` | [`Network`]: many nodes with latency, loss, partitions, pauses and crashes, in one thread |
+//! | `options.rs` | how the network behaves |
 //! | `simulated.rs` | one node of the network, and the delivery of its packets and messages |
 //! | `shared_views.rs` | equal views share their members, so that 10,000 nodes fit into memory |
 //! | `clock.rs` | a node's clock, which may run faster or slower than the true time |
@@ -15,6 +16,7 @@ mod bytes;
 mod clock;
 mod conformance;
 mod network;
+mod options;
 mod shared_views;
 mod simulated;
 mod worker;
@@ -23,5 +25,6 @@ mod worker;
 pub use bytes::decode_link;
 pub use bytes::{envelope, fuzzed_node};
 pub use conformance::{check_membership, check_sharder, check_transport};
-pub use network::{Network, NetworkOptions};
+pub use network::Network;
+pub use options::NetworkOptions;
 pub use worker::Started;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::Clock;
+use super::options::NetworkOptions;
 use super::shared_views::SharedViews;
 use super::simulated::{Delivery, Simulated};
 use super::worker::{Started, Worker};
@@ -19,8 +20,8 @@ use crate::swim::Everybody;
 use crate::timers::Timers;
 use crate::versions::Versions;
 use crate::{
-    ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase, Rendezvous,
-    Sharder, Swim, SwimConfig, Timing, View,
+    Activity, ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase,
+    Rendezvous, Sharder, Swim, SwimConfig, View,
 };
 
 /// Time that a new node waits for an answer before it becomes active.
@@ -30,59 +31,6 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) const REJOIN_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of addresses that a node takes from that list each time.
 const ADDRESSES_MAX: usize = 16;
-
-/// The behaviour of the network.
-#[derive(Debug, Clone)]
-pub struct NetworkOptions {
-    /// The seed for all random decisions.
-    pub seed: u64,
-    /// Travel time of a packet or message. Packets may overtake each other, but messages between two nodes do not.
-    pub latency: Range<Duration>,
-    /// Number of lost packets per 1,000.
-    pub lost_packets: u32,
-    /// Number of packets per 1,000 that arrive twice, the second time up to 2 s late.
-    pub doubled_packets: u32,
-    /// Largest difference between the rate of a node's clock and the true time, in thousandths.
-    pub clock_skew: u32,
-    /// Number of stream messages per 1,000 that arrive late and out of order. Half of them also arrive on time.
-    pub disturbed_messages: u32,
-    /// Longest time that a key takes to stop.
-    pub stop_takes_max: Duration,
-    /// The times of the failure detector.
-    pub timing: Timing,
-    /// The keys that encrypt the packets.
-    pub keys: Option<KeyRing>,
-}
-
-impl NetworkOptions {
-    /// Returns the options for a healthy local network.
-    pub fn healthy(seed: u64) -> Self {
-        NetworkOptions {
-            seed,
-            latency: Duration::from_micros(200)..Duration::from_millis(5),
-            lost_packets: 0,
-            doubled_packets: 0,
-            clock_skew: 0,
-            disturbed_messages: 0,
-            stop_takes_max: Duration::from_millis(300),
-            timing: Timing::lan(),
-            keys: None,
-        }
-    }
-
-    /// Returns the options for a bad network: 5 % of the packets are lost, 2 % arrive twice, latencies reach 50 ms,
-    /// streams repeat and reorder messages, and clocks are up to 2 % off.
-    pub fn bad(seed: u64) -> Self {
-        NetworkOptions {
-            latency: Duration::from_millis(1)..Duration::from_millis(50),
-            lost_packets: 50,
-            doubled_packets: 20,
-            clock_skew: 20,
-            disturbed_messages: 50,
-            ..NetworkOptions::healthy(seed)
-        }
-    }
-}
 
 /// A simulated cluster. Each node has a [`Swim`], a [`Handover`], and a worker that counts for every key on which
 /// it acts.
@@ -262,6 +210,24 @@ impl Network {
             node.swim.set_metadata(node.clock.local(now), metadata).expect("it is short");
         }
         self.drain(&name);
+    }
+
+    /// Calls a node's handover, with the node's time, as the program around it would.
+    pub fn with_handover<T>(&mut self, name: &str, call: impl FnOnce(&mut Handover, Instant) -> T) -> T {
+        let name = NodeName::from(name);
+        let node = self.nodes.get_mut(&name).expect("the node runs");
+        let result = call(&mut node.handover, node.clock.local(self.now));
+        self.drain(&name);
+        result
+    }
+
+    /// Starts a node like [`start`](Network::start), but first lets the caller prepare its handover.
+    pub fn start_with(&mut self, name: &str, prepare: impl FnOnce(&mut Handover, Instant)) {
+        let name = NodeName::from(name);
+        self.insert(&name, "", Phase::Joining);
+        let node = self.nodes.get_mut(&name).expect("it was just inserted");
+        prepare(&mut node.handover, self.now);
+        self.rejoin(&name);
     }
 
     /// Stops a node without notifying the others.
@@ -445,11 +411,15 @@ impl Network {
         actors
     }
 
-    /// Returns true if exactly one node acts on every key, and this node is the owner.
+    /// Returns true if exactly one node acts on every key, this node is the owner, and it is not about to stop the key.
     pub fn is_settled(&self) -> bool {
         self.actors().iter().all(|(key, actors)| match actors.as_slice() {
             [one] => {
-                self.nodes[one].handover.status(*key).is_some_and(|status| status.owner.as_ref() == Some(one))
+                let Simulated { swim, handover, .. } = &self.nodes[one];
+                let status = handover.status(*key).filter(|status| status.activity == Activity::Acting);
+                // A node that is cut off claims its keys again when it hears the members in its view.
+                let is_cut_off = swim.view().members().len() > 2 && swim.lease().cut_off.is_some();
+                !is_cut_off && status.is_some_and(|status| status.owner.as_ref() == Some(one))
             }
             _ => false,
         })

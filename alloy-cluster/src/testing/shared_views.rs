@@ -30,6 +30,6 @@ impl SharedViews {
             self.by_digest.insert(view.digest(), Arc::downgrade(&view.content));
             view.content.clone()
         });
-        View { epoch: view.epoch, content }
+        View { content, ..*view }
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::timeout;
 
-use crate::{Error, Handover, Key, Origin, STATE_BYTES_MAX};
+use crate::{Cluster, Error, Handover, Key, Origin, STATE_BYTES_MAX};
 
 /// Time before a function that panicked is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -17,13 +17,14 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// The handover, shared by the worker and the states of its keys.
 pub(super) struct Shared {
     handover: Mutex<Handover>,
+    cluster: Cluster,
     /// Notified when somebody other than the worker has changed the handover.
     changed: Notify,
 }
 
 impl Shared {
-    pub(super) fn new(handover: Handover) -> Shared {
-        Shared { handover: Mutex::new(handover), changed: Notify::new() }
+    pub(super) fn new(handover: Handover, cluster: Cluster) -> Shared {
+        Shared { handover: Mutex::new(handover), cluster, changed: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Handover> {
@@ -74,6 +75,15 @@ impl KeyState {
     /// Returns where the state comes from, and so how exact it is.
     pub fn origin(&self) -> &Origin {
         &self.origin
+    }
+
+    /// Returns false if another member may have taken over the key, because this node was stalled or cut off. Check it
+    /// before each effect that must not happen twice. The function is then told to stop, and is started again with the
+    /// newest state.
+    pub fn may_act(&self) -> bool {
+        let lease = self.shared.cluster.lease();
+        self.shared
+            .look(|handover| !self.signal.is_over() && handover.may_act(Instant::now(), self.key, &lease))
     }
 
     /// Saves a new state. It does nothing once the key has moved on.

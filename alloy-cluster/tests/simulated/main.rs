@@ -2,12 +2,15 @@
 
 mod backlogs;
 mod bounded;
+mod eligibility;
 mod foca_refuted_suspicion;
 mod handover;
+mod interruptions;
 mod invariants;
 mod isolation;
 mod loans;
 mod names;
+mod saved;
 mod sealed;
 mod sharders;
 mod swim;

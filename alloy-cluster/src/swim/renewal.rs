@@ -1,0 +1,92 @@
+//! The renewal of the node's [`Lease`]: the node notices that it was stalled, or that it hears nobody. If the others
+//! may have taken over its keys meanwhile, it counts an interruption in its view, and its handovers claim the keys again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::isolation::OTHERS_MIN;
+use super::protocol::Swim;
+use super::watch::silence_max;
+use crate::{Lease, Phase, View};
+
+/// Longest time that a node counts as cut off from several members. They rarely die together.
+const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
+/// Longest time that a node counts as cut off from its only other member, which has more likely died.
+const CUT_OFF_FROM_ONE_MAX: Duration = Duration::from_secs(60);
+
+pub(super) struct Renewal {
+    renewed: Instant,
+    resumed: Option<Instant>,
+    cut_off: Option<CutOff>,
+}
+
+struct CutOff {
+    since: Instant,
+    /// The number of members that became silent.
+    others: usize,
+}
+
+impl Renewal {
+    pub(super) fn new(now: Instant) -> Self {
+        Renewal { renewed: now, resumed: None, cut_off: None }
+    }
+}
+
+impl Swim {
+    /// Returns the node's lease, as of the last call of a `handle_*` function.
+    pub fn lease(&self) -> Lease {
+        let cut_off = self.renewal.cut_off.as_ref().map(|CutOff { since, others }| {
+            *since..*since + if *others < OTHERS_MIN { CUT_OFF_FROM_ONE_MAX } else { CUT_OFF_MAX }
+        });
+        // A stall of 1.5 watch intervals plus the suspicion time is tolerated. Half an interval is the margin.
+        let duration = self.timing.watch_interval + self.timing.suspicion;
+        Lease {
+            renewed: self.renewal.renewed,
+            duration: (self.view.members().len() > 1).then_some(duration),
+            stall_min: self.timing.watch_interval,
+            resumed: self.renewal.resumed,
+            interruptions: self.view.interruptions,
+            heard: self.isolation.heard,
+            cut_off,
+        }
+    }
+
+    /// Notes that the node runs. This comes first in every function that handles input.
+    pub(super) fn renew_lease(&mut self, now: Instant) {
+        let lease = self.lease();
+        if now >= lease.renewed + lease.stall_min {
+            self.renewal.resumed = Some(now);
+        }
+        if lease.is_expired(now) {
+            self.interrupt();
+        }
+        self.renewal.renewed = now.max(lease.renewed);
+    }
+
+    /// Notes that the node is cut off if all members are silent. The time of a stall does not count as silence.
+    pub(super) fn check_contact(&mut self, now: Instant) {
+        let heard = self.renewal.resumed.map_or(self.isolation.heard, |at| at.max(self.isolation.heard));
+        if self.renewal.cut_off.is_some() || now <= heard + silence_max(self.timing.watch_interval) {
+            return;
+        }
+        let others = self.view.members().iter().filter(|member| member.node.name != self.mine.name);
+        let others = others.filter(|member| member.phase != Phase::Leaving).count();
+        self.renewal.cut_off = (others > 0).then_some(CutOff { since: now, others });
+    }
+
+    /// Notes that a member is heard. A node that was cut off remains so until it has a member in its view.
+    pub(super) fn regain_contact(&mut self) {
+        // Of two members, neither has more reason than the other to doubt its keys.
+        if self.view.members().len() > 1
+            && let Some(cut_off) = self.renewal.cut_off.take()
+            && cut_off.others >= OTHERS_MIN
+        {
+            self.interrupt();
+        }
+    }
+
+    fn interrupt(&mut self) {
+        let View { epoch, interruptions, content } = View::clone(&self.view);
+        self.view = Arc::new(View { epoch: epoch + 1, interruptions: interruptions + 1, content });
+    }
+}

@@ -1,0 +1,111 @@
+//! A node that was stalled or cut off asks before it acts.
+
+use std::time::Duration;
+
+use alloy_cluster::testing::{Network, NetworkOptions};
+use alloy_cluster::{Key, Origin};
+
+const KEYS: Key = 40;
+
+fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+fn cluster(seed: u64, count: usize) -> Network {
+    let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
+    (0..count).for_each(|index| network.start(&format!("node-{index}")));
+    network.run_until("settled", ms(30_000), |network| network.agrees() && network.is_settled());
+    network.run_for(ms(3000 + seed * 37), |_| {});
+    network
+}
+
+/// Returns the keys on which a node may work at this moment.
+fn allowed(network: &Network, name: &str) -> Vec<Key> {
+    let lease = network.swim(name).lease();
+    (0..KEYS).filter(|key| network.handover(name).may_act(network.now(), *key, &lease)).collect()
+}
+
+fn check_one_may_act(network: &Network) {
+    let mut all: Vec<Key> = network.names().iter().flat_map(|name| allowed(network, name.as_str())).collect();
+    all.sort_unstable();
+    assert!(all.windows(2).all(|pair| pair[0] != pair[1]), "{all:?}\n{}", network.describe());
+}
+
+#[test]
+fn a_stalled_node_never_works_beside_its_replacement() {
+    for seed in 0..6 {
+        for (count, stall) in [(2, 10_000), (3, 1600), (3, 4000), (3, 10_000), (5, 30_000)] {
+            let mut network = cluster(seed, count);
+            let own = allowed(&network, "node-1");
+            network.pause("node-1");
+            // The lease expires although nothing runs on the node.
+            network.run_for(ms(stall), check_one_may_act);
+            assert_eq!(allowed(&network, "node-1"), []);
+            let since = network.started().len();
+            network.resume("node-1");
+            network.run_for(ms(4000), check_one_may_act);
+            assert_eq!(allowed(&network, "node-1"), own, "seed {seed}, {count} nodes, {stall} ms");
+            for start in network.started()[since..].iter().filter(|_| stall > 3000) {
+                assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_short_stall_is_noticed_and_stops_nothing() {
+    let mut network = cluster(1, 3);
+    let (since, begin) = (network.started().len(), network.now());
+    assert!(!network.swim("node-1").lease().was_stalled(begin - ms(2000), begin));
+    network.pause("node-1");
+    network.run_for(ms(1000), |_| {});
+    assert!(network.swim("node-1").lease().was_stalled(begin, network.now()));
+    network.resume("node-1");
+    network.run_for(ms(5000), |_| {});
+    let (lease, now) = (network.swim("node-1").lease(), network.now());
+    assert!(lease.was_stalled(begin, now) && !lease.was_stalled(now - ms(4000), now));
+    assert_eq!(network.started().len(), since);
+}
+
+#[test]
+fn a_node_without_other_members_needs_no_lease() {
+    let mut network = cluster(1, 1);
+    network.pause("node-0");
+    network.run_for(ms(10_000), |_| {});
+    assert_eq!(allowed(&network, "node-0").len(), KEYS as usize);
+}
+
+#[test]
+fn a_node_knows_that_it_is_cut_off_before_it_is_replaced_and_until_it_is_back() {
+    for seed in 0..6 {
+        let mut network = cluster(seed, 3);
+        let (own, cut) = (allowed(&network, "node-1"), network.now());
+        network.partition(&["node-1"]);
+        network.run_for(ms(40_000), |network| {
+            let lease = network.swim("node-1").lease();
+            let is_replaced = network.view("node-0").members().len() < 3;
+            assert!(!is_replaced || lease.cut_off_since(network.now()).is_some(), "seed {seed}");
+            assert!(!lease.has_contact_after(cut + ms(10)) || network.view("node-1").members().len() == 1);
+            assert_eq!(network.swim("node-0").lease().cut_off_since(network.now()), None);
+        });
+        let since = network.started().len();
+        network.heal();
+        network.run_for(ms(10_000), |_| {});
+        assert_eq!(network.swim("node-1").lease().cut_off_since(network.now()), None);
+        assert_eq!(allowed(&network, "node-1"), own);
+        let restarted = network.started()[since..].iter().filter(|start| start.node.as_str() == "node-1");
+        assert!(restarted.count() >= own.len(), "seed {seed}: it has claimed its keys again");
+    }
+}
+
+#[test]
+fn members_that_stay_silent_are_assumed_dead() {
+    for (count, bound) in [(2, 60_000), (3, 900_000)] {
+        let mut network = cluster(1, count);
+        (1..count).for_each(|index| network.crash(&format!("node-{index}")));
+        network.run_for(ms(3000), |_| {});
+        let (lease, now) = (network.swim("node-0").lease(), network.now());
+        assert!(lease.cut_off_since(now + ms(bound - 3000)).is_some());
+        assert_eq!(lease.cut_off_since(now + ms(bound)), None);
+    }
+}

@@ -1,0 +1,191 @@
+//! States on disk survive a restart of all members in any order.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use alloy_cluster::testing::{Network, NetworkOptions};
+use alloy_cluster::{Activity, Hint, Key, Version};
+use bytes::Bytes;
+
+const KEYS: Key = 30;
+const NAMES: [&str; 3] = ["node-0", "node-1", "node-2"];
+
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// What a node keeps over a restart.
+#[derive(Default, Clone)]
+struct Disk {
+    hint: Hint,
+    states: Vec<(Key, Version, Bytes)>,
+}
+
+/// Saves the states of the keys on which a node acts.
+fn save(network: &Network, name: &str) -> Disk {
+    let handover = network.handover(name);
+    let acting = handover.statuses().filter(|status| status.activity == Activity::Acting);
+    let states = acting
+        .filter_map(|status| handover.state(status.key).map(|(version, state)| (status.key, version, state)));
+    Disk { hint: Hint::of(network.view(name), &name.into()), states: states.collect() }
+}
+
+fn start(network: &mut Network, name: &str, disk: &Disk) {
+    network.start_with(name, |handover, now| {
+        handover.expect_saved_states(now, &disk.hint);
+        handover.restore(now, disk.states.clone());
+    });
+}
+
+/// Starts a cluster for the first time, which waits for nobody.
+fn cluster(options: NetworkOptions) -> Network {
+    let mut network = Network::new(options, KEYS);
+    NAMES.into_iter().for_each(|name| start(&mut network, name, &Disk::default()));
+    network.run_until("settled", seconds(10), |network| network.agrees() && network.is_settled());
+    network.run_for(seconds(20), |_| {});
+    network
+}
+
+/// Stops all nodes. Returns their disks, and the saved count of each key.
+fn stop_all(network: &mut Network) -> ([Disk; 3], BTreeMap<Key, u64>) {
+    let disks = NAMES.map(|name| save(network, name));
+    NAMES.into_iter().for_each(|name| network.crash(name));
+    (disks, (0..KEYS).map(|key| (key, network.newest(key))).collect())
+}
+
+/// Checks that all keys have started since then, and none before its saved count.
+fn check_continued(network: &Network, since: usize, counts: &BTreeMap<Key, u64>) {
+    assert!(network.is_settled(), "{}", network.describe());
+    for start in &network.started()[since..] {
+        assert!(start.count >= counts[&start.key], "{start:?}, saved {}", counts[&start.key]);
+    }
+}
+
+#[test]
+fn all_members_restart_in_any_order() {
+    for (seed, order) in (0..).zip([[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]) {
+        for (options, pause) in [
+            (NetworkOptions::healthy(seed), 0),
+            (NetworkOptions::healthy(seed), 25),
+            (NetworkOptions::bad(seed), 4),
+        ] {
+            let mut network = cluster(options);
+            let ((disks, counts), since) = (stop_all(&mut network), network.started().len());
+            for index in order {
+                network.run_for(seconds(pause), |_| {});
+                start(&mut network, NAMES[index], &disks[index]);
+            }
+            network.run_for(seconds(8), |_| {});
+            check_continued(&network, since, &counts);
+        }
+    }
+}
+
+#[test]
+fn a_new_member_waits_with_the_others() {
+    for seed in 0..4 {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        let ((disks, counts), since) = (stop_all(&mut network), network.started().len());
+        network.start_with("new", |handover, now| {
+            handover.expect_saved_states(now, &Hint::default());
+            handover.restore(now, []);
+            handover.wait_if_alone(now, seconds(5));
+        });
+        for (name, disk) in NAMES.into_iter().zip(&disks) {
+            network.run_for(seconds(4), |_| {});
+            start(&mut network, name, disk);
+        }
+        network.run_for(seconds(5), |_| {});
+        check_continued(&network, since, &counts);
+    }
+}
+
+#[test]
+fn a_saved_state_replaces_a_fresh_start() {
+    for seed in 0..4 {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        let (disks, counts) = stop_all(&mut network);
+        start(&mut network, "new", &Disk::default());
+        // The fresh states get more updates than the saved ones have had.
+        network.run_for(seconds(100), |_| {});
+        assert_eq!(network.handover("new").acting(), KEYS as usize);
+        let since = network.started().len();
+        for (name, disk) in NAMES.into_iter().zip(&disks) {
+            start(&mut network, name, disk);
+            network.run_for(seconds(4), |_| {});
+        }
+        assert!(network.is_settled(), "{}", network.describe());
+        let last: BTreeMap<Key, u64> =
+            network.started()[since..].iter().map(|start| (start.key, start.count)).collect();
+        assert_eq!(last, counts, "seed {seed}");
+    }
+}
+
+#[test]
+fn the_wait_for_a_member_that_never_returns_ends() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let ((disks, counts), since) = (stop_all(&mut network), network.started().len());
+    start(&mut network, "node-0", &disks[0]);
+    network.run_for(seconds(20), |_| {});
+    start(&mut network, "node-1", &disks[1]);
+    network.run_for(seconds(39), |_| {});
+    assert_eq!(network.started().len(), since);
+    assert_eq!(network.handover("node-1").awaited().collect::<Vec<_>>(), [&"node-2".into()]);
+    network.run_until("they continue", seconds(4), Network::is_settled);
+    for (key, ..) in disks[..2].iter().flat_map(|disk| &disk.states) {
+        assert!(
+            network.started()[since..].iter().any(|start| start.key == *key && start.count == counts[key])
+        );
+    }
+}
+
+#[test]
+fn a_restart_into_a_running_cluster_waits_for_nobody_and_rewinds_nothing() {
+    for seed in 0..4 {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        let disk = save(&network, "node-0");
+        for name in ["node-0", "node-2"] {
+            network.crash(name);
+            network.run_until("taken over", seconds(5), Network::is_settled);
+            network.run_for(seconds(2), |_| {});
+        }
+        let counts = (0..KEYS).map(|key| (key, network.newest(key))).collect();
+        let since = network.started().len();
+        start(&mut network, "node-0", &disk);
+        network.run_for(seconds(3), |_| {});
+        assert!(network.handover("node-0").acting() > 0, "seed {seed}");
+        check_continued(&network, since, &counts);
+    }
+}
+
+#[test]
+fn a_member_that_is_still_loading_lets_the_others_wait() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let ((disks, counts), since) = (stop_all(&mut network), network.started().len());
+    start(&mut network, "node-0", &disks[0]);
+    start(&mut network, "node-1", &disks[1]);
+    network.start_with("node-2", |handover, now| handover.expect_saved_states(now, &disks[2].hint));
+    network.run_for(seconds(15), |_| {});
+    network.with_handover("node-2", |handover, now| handover.restore(now, disks[2].states.clone()));
+    network.run_for(seconds(2), |_| {});
+    check_continued(&network, since, &counts);
+}
+
+#[test]
+fn the_successor_learns_which_copies_it_has_to_save() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let is_here = |name: &Option<_>| *name == Some("node-0".into());
+    let statuses = network.handover("node-0").statuses();
+    let kept: Vec<Key> = statuses
+        .filter(|status| is_here(&status.owner) || is_here(&status.successor))
+        .map(|status| status.key)
+        .collect();
+    for _ in 0..2 {
+        network.with_handover("node-0", |handover, _| while handover.poll_changed_state().is_some() {});
+        network.run_for(seconds(1), |_| {});
+        let changed: Vec<Key> = network.with_handover("node-0", |handover, _| {
+            std::iter::from_fn(|| handover.poll_changed_state()).collect()
+        });
+        assert_eq!(changed, kept);
+    }
+}
