@@ -27,6 +27,10 @@ use crate::telemetry::{Collect, Page};
 /// agent stops anyway.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 
+/// The longest time that a member of a cluster waits for the first answer of its discovery. During an outage of the
+/// discovery, a rolling restart replaces one member in this time, and the remaining ones collect its share.
+const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
+
 /// The interval at which suppressed log lines are reported.
 const REPEATS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -67,6 +71,7 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
     let cluster = flags.cluster.clone().with_storage(&flags.storage);
     let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, address).await?;
     ownership.set_backlog_wait(waits.backlog_wait);
+    ownership.set_storage_probe(crate::outbox::logs_have_room);
 
     // 3. Create the components, and the server that shows them.
     let (storage, cluster_name) = (flags.storage.clone(), flags.cluster.name.clone());
@@ -140,13 +145,24 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
         async move { server::LagHistory::follow(&state).await }
     });
 
-    // 4. The agent is ready: the node takes its share of the keys.
-    ownership.activate().await;
-    state.ready.store(true, Ordering::Relaxed);
+    // 4. When discovery has answered, the agent is ready: the node takes its share of the keys.
     let manager = Arc::new(ServiceManager::from_environment());
-    manager.tell("READY=1");
-    tokio::spawn(manager.clone().watchdog());
-    tracing::info!(%address, node = ownership.me(), config = %flags.config.display(), "the agent is running");
+    let starting = tokio::spawn({
+        let (ownership, state, manager) = (ownership.clone(), state.clone(), manager.clone());
+        let (config, is_clustered) = (flags.config.clone(), flags.cluster.enabled);
+        async move {
+            if is_clustered {
+                // The service manager must not give up on the start before the agent does.
+                manager.tell(&format!("EXTEND_TIMEOUT_USEC={}", (2 * DISCOVERY_PATIENCE).as_micros()));
+            }
+            ownership.wait_for_discovery(DISCOVERY_PATIENCE).await;
+            ownership.activate().await;
+            state.ready.store(true, Ordering::Relaxed);
+            manager.tell("READY=1");
+            tokio::spawn(manager.watchdog());
+            tracing::info!(%address, node = ownership.me(), config = %config.display(), "the agent is running");
+        }
+    });
 
     // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
     let signal = loop {
@@ -155,6 +171,8 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
             Asked::Reload => manager.reloading(graph.reload()).await,
         }
     };
+    starting.abort();
+    let _ = starting.await;
     watching.abort();
     looking.abort();
     #[cfg(feature = "ui")]

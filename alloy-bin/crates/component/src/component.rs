@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
@@ -204,6 +205,10 @@ struct Troubles {
     ended: Option<String>,
     /// Reported by the component: outages that may end by themselves.
     delays: Vec<String>,
+    /// True while the component has not found its first targets.
+    is_discovering: bool,
+    /// The time between two of its searches for targets.
+    refresh_interval: Duration,
 }
 
 impl Health {
@@ -226,6 +231,28 @@ impl Health {
     /// Returns the outages that may end by themselves.
     pub fn delays(&self) -> Vec<String> {
         self.lock().delays.clone()
+    }
+
+    /// Reports that the component does not know its targets yet. Every component that finds targets after it is built
+    /// calls this in `build`. If they are shared, the agent is not ready until [`Health::discovered`] is called.
+    pub fn discovering(&self) {
+        self.lock().is_discovering = true;
+    }
+
+    /// Reports that discovery has answered, and the longest time that it takes to notice a change.
+    pub fn discovered(&self, refresh_interval: Duration) {
+        let mut troubles = self.lock();
+        (troubles.is_discovering, troubles.refresh_interval) = (false, refresh_interval);
+    }
+
+    /// Returns true between [`Health::discovering`] and [`Health::discovered`].
+    pub fn is_discovering(&self) -> bool {
+        self.lock().is_discovering
+    }
+
+    /// Returns the time that was given to [`Health::discovered`].
+    pub fn refresh_interval(&self) -> Duration {
+        self.lock().refresh_interval
     }
 
     /// Sets or clears the problem with the arguments that the component was given last.

@@ -6,6 +6,7 @@
 //! | `check.rs` | checks a configuration without creating anything |
 //! | `plan.rs` | sorts the blocks of one body by their dependencies |
 //! | `left_out.rs` | components that the user leaves out |
+//! | `discovery.rs` | the discovery on which clustered components depend |
 //! | `expand.rs`, `unfold.rs` | turn bodies into nodes; modules and templates are expanded where they are used |
 //! | `definitions.rs`, `modules.rs`, `imports.rs`, `git.rs` | the definitions of modules, and their sources |
 //! | `remotecfg.rs` | a configuration from a server, beside the local one |
@@ -22,6 +23,7 @@
 
 mod check;
 mod definitions;
+mod discovery;
 mod expand;
 mod git;
 mod imports;

@@ -23,6 +23,7 @@ use alloy_config::{Scope, Value, stdlib};
 use alloy_formats::telemetry::Work;
 
 use super::check::{Checkup, Original, Parsed, Settings};
+use super::discovery;
 use super::expand::Expansion;
 use super::imports::Contents;
 use super::live::{Given, Live, blocking};
@@ -147,8 +148,12 @@ impl Graph {
         // the other members runs only now.
         self.inner.host.ownership.announce_configuration(&self.hash()).await;
         loop {
+            // Between two steps, every change of exports is either applied or still among the news.
+            let is_discovering =
+                discovery::report(&self.inner.state().nodes, &self.inner.changes, &self.inner.host.ownership);
             tokio::select! {
                 () = stop.cancelled() => break,
+                () = tokio::time::sleep(discovery::CHECK_INTERVAL), if is_discovering => {}
                 news = self.inner.changes.next() => self.inner.handle_news(news).await,
                 Some(answer) = asked.recv() => drop(answer.send(self.inner.reload().await)),
             }

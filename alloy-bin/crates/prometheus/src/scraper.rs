@@ -8,7 +8,7 @@ mod pace;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -25,7 +25,7 @@ use crate::scraping::{
 };
 use alloy_component::http_client::HttpClient;
 use alloy_component::ownership::{Fact, Shard, Sharing, Turn};
-use alloy_component::{Context, Fanout, Removal};
+use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch};
 
 /// The targets of one component.
@@ -37,6 +37,8 @@ pub struct Scraper {
     figures: Arc<ScrapeFigures>,
     plan: Arc<Mutex<Arc<Plan>>>,
     replanned: Notify,
+    /// The last slots of targets that have stopped here. The state with which one comes back may be older.
+    last_slots: Mutex<HashMap<u64, i64>>,
     running: AtomicUsize,
     moved: AtomicU64,
     removal: Removal,
@@ -104,6 +106,7 @@ impl Scraper {
             figures: Arc::default(),
             plan,
             replanned: Notify::new(),
+            last_slots: Mutex::default(),
             running: AtomicUsize::new(0),
             moved: AtomicU64::new(0),
             removal: context.removal.clone(),
@@ -120,6 +123,7 @@ impl Scraper {
     pub fn adopt(&self, plan: Plan) {
         let begin = Instant::now();
         let names: Vec<_> = plan.targets.values().map(|(spec, _)| (spec.key, spec.name.clone())).collect();
+        self.last_slots().retain(|key, _| plan.targets.contains_key(key));
         // The plan is replaced first: a target that has to stop uses it to decide whether it is
         // removed or only moves to another member.
         *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
@@ -132,9 +136,18 @@ impl Scraper {
     pub async fn run(&self, stop: CancellationToken) {
         let mut targets: HashMap<u64, Life> = HashMap::new();
         let mut stopping = JoinSet::new();
+        // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
+        let (mut stopped, mut flushing) = (Vec::new(), JoinSet::new());
         let mut fallback = Fallback::new(self);
         loop {
             self.running.store(targets.len(), Ordering::Relaxed);
+            if flushing.is_empty() && !stopped.is_empty() {
+                let (receivers, stopped) = (self.current().receivers.clone(), std::mem::take(&mut stopped));
+                flushing.spawn(async move {
+                    receivers.flush().await;
+                    stopped
+                });
+            }
             tokio::select! {
                 () = stop.cancelled() => break,
                 () = self.replanned.notified() => self.replan(&mut targets).await,
@@ -143,19 +156,18 @@ impl Scraper {
                     Turn::Stop { key } => match targets.remove(&key) {
                         Some(life) => {
                             life.stop.cancel();
-                            let receivers = self.current().receivers.clone();
-                            stopping.spawn(async move {
-                                let ended = ended(life.task.await);
-                                receivers.flush().await;
-                                (key, ended)
-                            });
+                            stopping.spawn(async move { (key, ended(life.task.await)) });
                         }
                         None => self.shard.stopped(key, None),
                     },
                     Turn::Try { key } => fallback.try_one(key),
                 },
                 () = fallback.work() => {}
-                Some(stopped) = stopping.join_next() => if let Ok((key, ended)) = stopped {
+                Some(first) = stopping.join_next() => {
+                    stopped.extend(first);
+                    stopped.extend(std::iter::from_fn(|| stopping.try_join_next()).flatten());
+                }
+                Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
                     self.moved.fetch_add(u64::from(self.current().targets.contains_key(&key)), Ordering::Relaxed);
                     self.finish(key, ended).await;
                 },
@@ -193,6 +205,10 @@ impl Scraper {
         self.plan.lock().expect("no code panics while holding it").clone()
     }
 
+    fn last_slots(&self) -> MutexGuard<'_, HashMap<u64, i64>> {
+        self.last_slots.lock().expect("no code panics while holding it")
+    }
+
     /// The last slot that this agent took before a restart. It is ignored after a longer absence,
     /// and every target then waits for its next slot: otherwise all targets would be scraped at
     /// once.
@@ -212,6 +228,7 @@ impl Scraper {
         let stop = CancellationToken::new();
         let shared = (way.fetcher.clone(), way.receivers.clone(), self.figures.clone());
         let done_ms = before.done_ms.or_else(|| self.last_life(key, &way.settings));
+        let done_ms = done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
             // The inherited series are not needed any more, so the copy for a successor contains
             // only the slot.
@@ -220,9 +237,13 @@ impl Scraper {
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
         let failures = plan.fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
-        let taken = move |slot_ms: i64, Outcome { error, duration, samples }: Outcome| {
+        let taken = move |slot_ms: i64,
+                          Outcome { error, duration, samples }: Outcome,
+                          refusal: Option<ConsumeError>| {
             keep.update_state(key, encode(slot_ms, &[]));
-            if let Some(failures) = &failures {
+            if refusal.is_some() {
+                keep.report_refusal();
+            } else if let Some(failures) = &failures {
                 failures.note(error.is_none());
             }
             let (duration_ms, samples) = (Some(duration.as_millis() as u64), Some(samples as u64));
@@ -231,7 +252,16 @@ impl Scraper {
                 tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
             }
         };
-        let life = scraping::live(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
+        let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
+        let life = scraping::live_with(
+            spec.clone(),
+            way.settings.clone(),
+            shared,
+            keeper,
+            before,
+            taken,
+            stop.clone(),
+        );
         let falls_back = plan.fallback.is_some();
         targets.insert(key, Life { task: tokio::spawn(life), stop, spec, way, falls_back });
     }
@@ -268,10 +298,12 @@ impl Scraper {
         if let Err(error) = self.slots.forget(key) {
             tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
         }
-        if let Some(ended) = &mut ended
-            && !plan.targets.contains_key(&key)
-        {
-            self.end_series(ended).await;
+        if let Some(ended) = &mut ended {
+            if !plan.targets.contains_key(&key) {
+                self.end_series(ended).await;
+            } else if let Some(slot_ms) = ended.last_slot_ms {
+                self.last_slots().insert(key, slot_ms);
+            }
         }
         let state = ended.and_then(|ended| Some((ended.last_slot_ms?, ended.series().unwrap_or_default())));
         self.shard.stopped(key, state.map(|(slot_ms, series)| encode(slot_ms, &series)));
@@ -279,7 +311,9 @@ impl Scraper {
 
     /// Sends the staleness markers of a target that was removed permanently.
     async fn end_series(&self, ended: &mut Ended) {
-        if let Err(error) = self.current().receivers.offer(&ended.farewell()).await {
+        if ended.may_end_series()
+            && let Err(error) = self.current().receivers.offer(&ended.farewell()).await
+        {
             tracing::debug!(component_id = &*self.id, %error, "the end of a target's series was refused");
         }
     }

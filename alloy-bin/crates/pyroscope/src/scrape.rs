@@ -30,7 +30,7 @@ use self::fetch::fetch;
 use self::increase::Increase;
 use self::job::{Job, Jobs};
 use alloy_component::http_client::HttpClient;
-use alloy_component::ownership::{Shard, Sharing, Turn};
+use alloy_component::ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
 use alloy_formats::telemetry::{Page, Profile, ProfileBatch, ProfileContent};
 use alloy_prometheus::scraping::{Slots, now_ms};
@@ -62,6 +62,7 @@ struct Plan {
 
 /// The parts that all targets use.
 struct Shared {
+    keeper: Keeper,
     receivers: Mutex<Fanout<ProfileBatch>>,
     forwarded: AtomicU64,
     failures: AtomicU64,
@@ -144,13 +145,15 @@ impl Component for Scrape {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let sharing = arguments.clustering.sharing;
+        let shard = context.ownership.shard(&context.id, sharing);
         let shared = Shared {
+            keeper: shard.keeper(),
             receivers: Mutex::new(Fanout::new(Vec::new())),
             forwarded: AtomicU64::new(0),
             failures: AtomicU64::new(0),
         };
         let scrape = Scrape {
-            shard: context.ownership.shard(&context.id, sharing),
+            shard,
             id: context.id,
             health: context.health,
             sharing,
@@ -214,7 +217,15 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
         let now = now_ms();
         let wait = u64::try_from(slots.after(now) - now).unwrap_or_default();
         tokio::time::sleep(Duration::from_millis(wait)).await;
-        let result = match fetch(&client, job).await {
+        // After a stall, another member may have taken the slot.
+        if !shared.keeper.may_act(jobs.key) {
+            continue;
+        }
+        let fetched = fetch(&client, job).await;
+        if !shared.keeper.may_act(jobs.key) {
+            continue;
+        }
+        let result = match fetched {
             Ok(profile) => increased(profile, &mut increase).await,
             Err(error) => Err(error),
         };
@@ -256,7 +267,7 @@ async fn forward(shared: &Shared, job: &Job, data: Bytes) {
     let content = ProfileContent::Pprof { id: "".into(), data };
     let profile = Profile { labels: job.labels.clone(), taken_ms: now_ms(), content };
     let receivers = lock(&shared.receivers).clone();
-    receivers.deliver(&ProfileBatch { profiles: vec![profile] }, |_| ()).await;
+    receivers.deliver(&ProfileBatch { profiles: vec![profile] }, |_| shared.keeper.report_refusal()).await;
     shared.forwarded.fetch_add(1, Relaxed);
 }
 

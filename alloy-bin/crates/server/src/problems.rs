@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::routes::State;
 use super::targets::{self, Counts};
 use alloy_component::http_client::escape;
-use alloy_component::ownership::Change;
+use alloy_component::ownership::{Change, KeyFault, KeyFaultKind};
 
 /// The time after which a member that is down is no longer listed. On Kubernetes, a pod that is
 /// replaced may come back under another name.
@@ -91,6 +91,24 @@ pub(super) async fn list(state: &State) -> Vec<Problem> {
         let advice = "The entry disappears within a minute after it is corrected.";
         add("error", title(fault.kind), fault.detail, advice, None);
     }
+    let undiscovered = state.ownership.awaited_discovery();
+    if !undiscovered.is_empty() {
+        let advice = "Check this discovery. The member takes its share of the targets when it has answered.";
+        add("error", "Waiting for discovery", undiscovered.join(", "), advice, None);
+    }
+    for (component, members) in state.ownership.awaited_members() {
+        let advice =
+            "Start these members. Without them, the component continues within a minute of its start.";
+        let detail = format!("{component} waits for the saved positions of {}", members.join(", "));
+        add("warning", "Waiting for members", detail, advice, None);
+    }
+    for fault in state.ownership.key_faults() {
+        let (severity, title, advice) = describe(fault.kind);
+        let KeyFault { component, owner, count, examples, .. } = fault;
+        let more = if count > examples.len() { ", ..." } else { "" };
+        let detail = format!("{component}: {count} of member {owner}: {}{more}", examples.join(", "));
+        add(severity, title, detail, advice, of_component(&component));
+    }
     let drift: Vec<&str> =
         peers.iter().filter(|peer| peer.configuration_differs).map(|peer| peer.name.as_str()).collect();
     if !drift.is_empty() {
@@ -104,6 +122,29 @@ pub(super) async fn list(state: &State) -> Vec<Problem> {
         );
     }
     problems
+}
+
+/// Returns the severity, the title and the advice for keys on which their owner does not work.
+fn describe(kind: KeyFaultKind) -> (&'static str, &'static str, &'static str) {
+    match kind {
+        KeyFaultKind::UnknownToOwner => (
+            "warning",
+            "Targets unknown to their owner",
+            "This member collects them instead. Compare the discovery, mounts and configuration of the two. If a label \
+             differs between members, each collects its own copy: list the label in `excluded_labels`.",
+        ),
+        KeyFaultKind::OwnerCannotStore => (
+            "warning",
+            "Targets whose owner cannot store",
+            "This member collects them instead. Check the owner's disk and logs.",
+        ),
+        _ => (
+            "error",
+            "Targets without an owner",
+            "Either most members have dropped them, and this member's discovery is out of date, or no member that knows \
+             them can store their data.",
+        ),
+    }
 }
 
 /// Returns the title for a kind of fault between members.

@@ -75,6 +75,7 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
     let (keys, ring) = Keys::read(flags.keys_file.as_deref())?;
     let last_view = flags.members_file.clone().map(LastView::new);
     let cluster_name = if flags.name.is_empty() { "default" } else { &flags.name };
+    let hint = last_view.as_ref().map(LastView::read).unwrap_or_default();
     let config = ClusterConfig {
         join: flags.join_addresses.iter().filter(|address| !address.is_empty()).cloned().collect(),
         rejoin_interval: flags.rejoin_interval,
@@ -82,7 +83,7 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
         zone: flags.zone.clone(),
         weight: flags.weight,
         version: version.into(),
-        hint: last_view.as_ref().map(LastView::read).unwrap_or_default(),
+        hint: hint.clone(),
         keys: ring,
         ..ClusterConfig::new(cluster_name, node)
     };
@@ -90,6 +91,7 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
     let (cluster, driver) = bind(config, listen, links).await.context("cannot start the cluster")?;
     let peers = Peers {
         cluster: cluster.clone(),
+        hint,
         wanted: flags.wait_for_size,
         patience: if flags.wait_timeout.is_zero() { Duration::MAX } else { flags.wait_timeout },
     };
@@ -122,7 +124,15 @@ impl MemberTask {
                 last_view.follow(&cluster).await;
             }
         };
-        let beside = async { tokio::join!(events, last_view, keys.follow(&cluster), ownership.admit()) };
+        let beside = async {
+            tokio::join!(
+                events,
+                last_view,
+                keys.follow(&cluster),
+                ownership.admit(),
+                ownership.probe_storage()
+            )
+        };
         tokio::select! {
             () = driver.run() => {}
             () = ownership.run(incoming, stop) => {}

@@ -53,6 +53,7 @@ impl Collect for Ownership {
         for (component, stats) in self.shard_figures() {
             page.labelled(&[("component_id", &component)], |page| shard(page, &stats));
         }
+        self.collect_key_faults(page);
         for (component, stats) in self.intent_figures() {
             page.labelled(&[("component_id", &component)], |page| intents(page, &stats));
         }

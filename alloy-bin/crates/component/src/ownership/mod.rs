@@ -5,6 +5,8 @@
 //! | --- | --- |
 //! | `service.rs` | `Ownership`: this agent's part in the cluster; passes views, messages and timeouts to the shards |
 //! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
+//! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
+//! | `readiness.rs` | a member waits for its discovery before it takes its share |
 //! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
 //! | `facts.rs` | the last activity and error of each key, which any member can ask for |
 //! | `history.rs` | the latest changes in the cluster |
@@ -23,6 +25,7 @@
 //! Invariant: no other module of the agent uses `alloy_cluster`.
 
 mod backlogs;
+mod capability;
 mod cluster;
 mod facts;
 mod figures;
@@ -33,14 +36,17 @@ mod intents;
 mod keys;
 mod last_view;
 mod leaving;
+mod readiness;
 mod relay;
 mod service;
 mod shard;
 mod simulation;
 mod tenures;
 
+pub use alloy_cluster::Version;
 pub use alloy_cluster::{Backlog, BacklogStatus};
 pub use backlogs::{BACKLOG_WAIT, Destination};
+pub use capability::{KeyFault, KeyFaultKind};
 pub use cluster::{Joined, Links, start};
 pub use facts::{Fact, Known};
 pub use flags::{ClusterFlags, Profile};

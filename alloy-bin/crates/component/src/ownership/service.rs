@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, Handover, HandoverOptions, HandoverStats, Incoming, Member, Membership, Phase, Sharder, View,
+    Cluster, Handover, HandoverOptions, HandoverStats, Hint, Incoming, Member, Membership, Phase, Sharder,
+    View,
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -68,12 +69,18 @@ struct Inner {
     relayed: Semaphore,
     /// The reason why this node has stopped working on keys, if it has.
     withdrawn: OnceLock<String>,
+    /// The discovery components that have not answered yet. `None` before the first report.
+    discovering: Mutex<Option<Vec<Arc<str>>>>,
+    /// Tells whether the logs take data.
+    storage_probe: OnceLock<fn() -> bool>,
 }
 
 /// The connection to the other members.
 pub(super) struct Peers {
     /// Sends messages to other members.
     pub(super) cluster: Cluster,
+    /// The members that this node saw before its start.
+    pub(super) hint: Hint,
     /// The number of members that must exist before this node takes its share.
     pub(super) wanted: usize,
     /// The longest time to wait for them.
@@ -82,6 +89,9 @@ pub(super) struct Peers {
 
 /// The suffix of a component's name that forms the channel for questions about tenures.
 const TENURES: &str = "#tenures";
+
+/// The time for which a member that has found nobody waits for others before it reads shared files.
+const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Shards by component.
 type Shards = BTreeMap<Arc<str>, Arc<Core>>;
@@ -110,6 +120,8 @@ impl Ownership {
             relays: Mutex::default(),
             relayed: Semaphore::new(relay::SENT_KIB_MAX),
             withdrawn: OnceLock::new(),
+            discovering: Mutex::default(),
+            storage_probe: OnceLock::new(),
         };
         Ownership { inner: Arc::new(inner) }
     }
@@ -124,6 +136,11 @@ impl Ownership {
         let me = self.inner.membership.me().clone();
         let handover = Handover::new(me, options, self.inner.sharder.clone());
         let core = Arc::new(Core::new(component, sharing, handover, self.inner.work.clone()));
+        if let Some(peers) = self.network().filter(|_| sharing == Sharing::Clustered) {
+            // A component that is added later has not taken part in the cluster before the start.
+            let hint = if self.is_joining() { peers.hint.clone() } else { Hint::default() };
+            let _ = core.cluster.set((peers.cluster.clone(), hint));
+        }
         self.shards().insert(component.into(), core.clone());
         self.last_shards().insert(component.into(), core.clone());
         // The view is set after the service knows the shard, so that a new view in between is not missed.
@@ -141,6 +158,7 @@ impl Ownership {
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = membership.changed(view.epoch()) => {
+                    self.wait_if_first(&view, &changed);
                     view = changed;
                     self.each(Sharing::Clustered, |core| core.set_view(&view));
                 }
@@ -157,6 +175,41 @@ impl Ownership {
         }
     }
 
+    /// Holds back the keys with saved states if this node becomes active without having found the members that it is
+    /// told to join: they may be about to start.
+    fn wait_if_first(&self, before: &View, view: &View) {
+        let me = self.inner.membership.me();
+        let is_activated = before.member(me).is_some_and(|me| me.phase == Phase::Joining)
+            && view.member(me).is_some_and(|me| me.phase == Phase::Active);
+        if is_activated
+            && view.members().len() == 1
+            && self.network().is_some_and(|peers| peers.cluster.expects_members())
+        {
+            self.each(Sharing::Clustered, |core| {
+                core.change(|handover, now| handover.wait_if_alone(now, FIRST_PATIENCE))
+            });
+        }
+    }
+
+    /// Sets the function that tells whether the logs take data. After a [refusal](super::Keeper::report_refusal), it
+    /// decides when the keys come back. Only the first call counts.
+    pub fn set_storage_probe(&self, has_room: fn() -> bool) {
+        let _ = self.inner.storage_probe.set(has_room);
+    }
+
+    pub(super) fn has_storage_room(&self) -> bool {
+        self.inner.storage_probe.get().is_none_or(|has_room| has_room())
+    }
+
+    pub(super) fn discovering(&self) -> std::sync::MutexGuard<'_, Option<Vec<Arc<str>>>> {
+        self.inner.discovering.lock().expect("no code panics while holding it")
+    }
+
+    pub(super) fn is_joining(&self) -> bool {
+        let view = self.inner.membership.view();
+        view.member(self.inner.membership.me()).is_some_and(|me| me.phase == Phase::Joining)
+    }
+
     /// Reports that this node's configuration and discovery are ready, so that it takes its share
     /// of the keys. If it has to wait for other members, this returns at once, and the node's task
     /// does the waiting ([`admit`](Ownership::admit)): such an agent is as ready as it can be.
@@ -170,7 +223,7 @@ impl Ownership {
     /// Takes this node's share once it is activated and there are enough members, or the time to
     /// wait for them is over.
     pub(super) async fn admit(&self) {
-        let Some(Peers { cluster, wanted, patience }) = &self.inner.peers else { return };
+        let Some(Peers { cluster, wanted, patience, .. }) = &self.inner.peers else { return };
         self.inner.waits.notified().await;
         let members = self.inner.membership.view().members().len();
         tracing::info!(members, wanted, "waiting for members (--cluster.wait-for-size)");
@@ -335,7 +388,7 @@ impl Ownership {
         Arc::new(View::new(view.epoch(), me.collect()))
     }
 
-    fn each(&self, sharing: Sharing, work: impl Fn(&Core)) {
+    pub(super) fn each(&self, sharing: Sharing, work: impl Fn(&Core)) {
         let shards: Vec<_> = self.shards().values().cloned().collect();
         shards.iter().filter(|core| core.sharing == sharing).for_each(|core| work(core));
     }
@@ -354,10 +407,14 @@ impl Ownership {
             return self.deliver_relayed(component, message);
         }
         let shard = self.shards().get(message.channel.as_str()).cloned();
-        // The component may be missing here, because of another configuration or because it is still
-        // loading. Then the claim gets no answer, and the claimant continues after its deadline.
         if let Some(core) = shard.filter(|core| core.sharing == Sharing::Clustered) {
             core.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
+        } else if let Some(peers) = &self.inner.peers
+            && !message.channel.contains('#')
+            && let Some(reply) = Handover::reply_without_group(&message.payload)
+        {
+            // This node has another configuration, without the component.
+            peers.cluster.send(&message.from, &message.channel, reply);
         }
     }
 

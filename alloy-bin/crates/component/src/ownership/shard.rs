@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use alloy_cluster::{ClusterEvent, Event, Handover, NodeName, View};
+use alloy_cluster::{Cluster, ClusterEvent, Event, Handover, Hint, Lease, NodeName, Version, View};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
@@ -15,6 +15,10 @@ use super::service::Sharing;
 
 /// The number of tasks for which the queue keeps memory when it is empty.
 const TURNS_KEPT: usize = 64;
+/// The interval and the longest time of the wait for a sign of another member. Silence is noticed after 3.75 s in the
+/// slowest timing profile.
+const CONTACT_INTERVAL: Duration = Duration::from_millis(50);
+const CONTACT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The next task of a component.
 #[derive(Debug, Clone)]
@@ -71,6 +75,8 @@ pub(super) struct Core {
     pub(super) notes: Notes,
     /// Set by components whose keys have labels.
     pub(super) labels: OnceLock<Box<LabelsOf>>,
+    /// Set if other members share the keys: the cluster, and the members that may have saved states of them.
+    pub(super) cluster: OnceLock<(Cluster, Hint)>,
     /// Notified when there is a task for the component.
     turn: Notify,
     /// Notified when something has changed that records wait for.
@@ -106,6 +112,7 @@ impl Core {
             inner: Mutex::new(inner),
             notes: Notes::default(),
             labels: OnceLock::new(),
+            cluster: OnceLock::new(),
             turn: Notify::new(),
             changed: Notify::new(),
             work,
@@ -145,6 +152,16 @@ impl Core {
 
     pub(super) fn set_view(&self, view: &Arc<View>) {
         self.change(|handover, now| handover.set_view(now, view.clone()));
+    }
+
+    /// Does the same as [`Keeper::may_act`], for a caller that has locked the handover.
+    pub(super) fn may_act(&self, handover: &Handover, key: u64, now: Instant) -> bool {
+        self.lease().is_none_or(|lease| handover.may_act(now, key, &lease))
+    }
+
+    /// Returns the node's lease, or `None` if no other member shares the keys.
+    pub(super) fn lease(&self) -> Option<Lease> {
+        self.cluster.get().map(|(cluster, _)| cluster.lease())
     }
 
     pub(super) fn poll_report(&self) -> Option<ClusterEvent> {
@@ -213,6 +230,18 @@ impl Shard {
         self.core.change(|handover, now| handover.set_keys(now, keys));
     }
 
+    /// Announces that the component keeps states on disk. Call it right after the shard is created. No key starts until
+    /// [`Shard::restore`] is called and the members from before a restart are back, or a minute has passed.
+    pub fn expect_saved_states(&self) {
+        let hint = self.core.cluster.get().map(|(_, hint)| hint.clone()).unwrap_or_default();
+        self.core.change(|handover, now| handover.expect_saved_states(now, &hint));
+    }
+
+    /// Passes all states from the disk, whoever owns their keys. Each key starts with the newest state of any member.
+    pub fn restore(&self, states: Vec<(u64, Version, Bytes)>) {
+        self.core.change(|handover, now| handover.restore(now, states));
+    }
+
     /// Sets how the labels of a key are found. They are shown to users; only the first call counts.
     pub fn set_labels(&self, labels: Box<LabelsOf>) {
         let _ = self.core.labels.set(labels);
@@ -266,6 +295,50 @@ impl Keeper {
     /// Updates the state of a key that runs here, for its successor.
     pub fn update_state(&self, key: u64, state: Bytes) {
         self.core.change(|handover, now| handover.update_state(now, key, state));
+    }
+
+    /// Returns the version of the key's newest state, to be saved with it for [`Shard::restore`].
+    pub fn version(&self, key: u64) -> Option<Version> {
+        self.core.lock().handover.state(key).map(|(version, _)| version)
+    }
+
+    /// Returns false if another member may have taken over the key, because this one was stalled or cut off. Check it
+    /// before work begins, and again before its result is passed on. The key then gets a [`Turn::Stop`], and starts
+    /// again when the other members have answered.
+    pub fn may_act(&self, key: u64) -> bool {
+        self.core.cluster.get().is_none()
+            || self.core.may_act(&self.core.lock().handover, key, Instant::now())
+    }
+
+    /// Returns the time since which this member hears none of the others, which may be alive and work on its keys.
+    pub fn cut_off_since(&self) -> Option<Instant> {
+        self.core.lease()?.cut_off_since(Instant::now())
+    }
+
+    /// Returns true if this member was stalled after `since`, so that a timeout in that time proves nothing.
+    pub fn was_stalled(&self, since: Instant) -> bool {
+        self.core.lease().is_some_and(|lease| lease.was_stalled(since, Instant::now()))
+    }
+
+    /// Waits until this member has heard another one or knows that it is [cut off](Keeper::cut_off_since). With the
+    /// default timing this takes less than 1.5 s.
+    pub async fn check_contact(&self) {
+        let begin = Instant::now();
+        while let Some(lease) = self.core.lease()
+            && !lease.has_contact_after(begin)
+            && lease.cut_off_since(Instant::now()).is_none()
+            && begin.elapsed() < CONTACT_PATIENCE
+        {
+            tokio::time::sleep(CONTACT_INTERVAL).await;
+        }
+    }
+
+    /// Reports that the receivers have refused data. If refusals span 3 s and other members have none, all keys of the
+    /// component move to those members, until the logs take data again.
+    pub fn report_refusal(&self) {
+        if self.core.cluster.get().is_some() {
+            self.core.change(Handover::report_failure);
+        }
     }
 
     /// Reports that this node works on the key without success. Its own key is offered to another

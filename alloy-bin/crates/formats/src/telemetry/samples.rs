@@ -180,6 +180,11 @@ impl SampleBatch {
         }
     }
 
+    /// Moves the batch to another lane.
+    pub fn set_lane(&mut self, lane: u64) {
+        self.lane = lane;
+    }
+
     /// Returns the lane, which determines the order of delivery: the target's key.
     pub fn lane(&self) -> u64 {
         self.lane

@@ -60,6 +60,7 @@ impl Component for Kubernetes {
         // No request is sent before `run`, but the server's address must be known.
         Api::shared(&arguments.access)?;
         exports.set("targets", Value::array([]));
+        health.discovering();
         Ok(Kubernetes {
             id,
             exports,
@@ -174,6 +175,7 @@ impl Kubernetes {
             self.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
         }
+        self.health.discovered(EXPORT_EVERY);
         has_changed
     }
 

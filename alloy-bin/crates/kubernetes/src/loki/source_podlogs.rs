@@ -94,6 +94,7 @@ impl Component for SourcePodlogs {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let (id, health, source_health) = (context.id.clone(), context.health.clone(), Health::default());
+        health.discovering();
         let since_ns = jiff::Timestamp::now().as_nanosecond() as i64;
         let context = Context { health: source_health.clone(), ..context };
         let source = ContainerLogs::new(of_source(&arguments, Vec::new(), since_ns), context)?;
@@ -224,6 +225,7 @@ impl SourcePodlogs {
                         targets = found.targets;
                         self.hand_over(&now, &targets);
                     }
+                    self.health.discovered(COLLECT);
                     problems = found.problems;
                     for problem in problems.iter().filter(|problem| !shown.contains(*problem)) {
                         tracing::warn!(

@@ -77,6 +77,7 @@ struct Known {
     /// the export.
     targets: Vec<Value>,
     trouble: Option<String>,
+    has_answered: bool,
 }
 
 /// The component for a way to discover targets.
@@ -99,6 +100,7 @@ impl<D: Discover> Component for Refreshed<D> {
     fn build(arguments: D::Arguments, context: Context) -> anyhow::Result<Self> {
         let Context { id, exports, health, .. } = context;
         exports.set("targets", Value::array([]));
+        health.discovering();
         let figures = Figures {
             looks: AtomicU64::new(0),
             failures: AtomicU64::new(0),
@@ -174,6 +176,7 @@ impl<D: Discover> Refreshed<D> {
             match outcome {
                 Outcome::Unchanged => {}
                 Outcome::Targets(mut targets) => {
+                    before.has_answered = true;
                     targets.sort_unstable();
                     targets.dedup();
                     let targets = target_values(&targets, &before.targets);
@@ -212,6 +215,9 @@ impl<D: Discover> Refreshed<D> {
             let targets: Vec<Value> = known.values().flat_map(|known| &known.targets).cloned().collect();
             self.figures.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
+        }
+        if known.values().all(|known| known.has_answered) {
+            self.health.discovered(D::interval(&self.arguments.borrow()));
         }
     }
 }

@@ -19,6 +19,8 @@
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `staleness.rs` | staleness markers for series that have ended |
+//! | `settings.rs` | how the targets of a component are scraped |
+//! | `shared_target.rs` | the results that a stalled or cut-off member must not write |
 //! | `target.rs` | the main loop of a target: slot after slot |
 //! | `target_labels.rs` | the labels that all samples of a target get |
 //!
@@ -37,7 +39,9 @@ mod recurrence;
 mod repeats;
 mod schedule;
 mod series_rules;
+mod settings;
 mod shape;
+mod shared_target;
 mod slot_file;
 mod slots;
 mod spec;
@@ -51,8 +55,10 @@ pub use page::PageError;
 pub use policy::{LabelPolicy, NamePolicy, Policy, TimestampPolicy};
 pub use schedule::now_ms;
 pub use series_rules::SeriesRules;
+pub use settings::Settings;
 pub use slot_file::SlotFile;
 pub use slots::{Begin, Slots};
 pub use spec::{Common, Spec, SpecError, UrlError};
-pub use target::{Before, Ended, Outcome, Series, Settings, can_scrape, live};
+pub(crate) use target::live_with;
+pub use target::{Before, Ended, Outcome, Series, can_scrape, live};
 pub use target_labels::TargetLabels;

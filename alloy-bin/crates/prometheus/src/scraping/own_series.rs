@@ -1,7 +1,7 @@
 //! The series that the agent writes for each scrape, such as `up`.
 
+use super::settings::Settings;
 use super::spec::Spec;
-use super::target::Settings;
 use alloy_formats::telemetry::SampleBatch;
 
 impl Settings {

@@ -1,5 +1,7 @@
 //! The main loop of a target: it takes slot after slot until it is stopped.
 
+mod notes;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -8,52 +10,31 @@ use anyhow::bail;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use super::fetch::{Fetcher, Limits, Packed, TooLarge};
+use super::fetch::{Fetcher, Packed, TooLarge};
 use super::figures::ScrapeFigures;
 use super::own_series::own_fingerprints;
 use super::page::{Counts, Reading};
-use super::policy::Policy;
 use super::recurrence::{Points, Recurrence};
 use super::schedule::{Clocks, Schedule, Step, Turn, now_ms, past_full_ms};
-use super::series_rules::SeriesRules;
+use super::settings::Settings;
+use super::shared_target::{Discard, SharedTarget};
 use super::slots::Slots;
 use super::spec::Spec;
 use super::staleness::{Changes, LastPage, Staleness};
-use alloy_component::Fanout;
-use alloy_component::http_client::HttpClientOptions;
-use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work};
-use alloy_formats::{Format, Protocol, TextFormat};
+use alloy_component::ownership::Keeper;
+use alloy_component::{ConsumeError, Fanout};
+use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work, shared_lane};
+use alloy_formats::{Format, TextFormat};
 
 /// The longest time that a running scrape continues when its target has to stop. If the scrape is
 /// cut off, the next owner repeats it, so this time is short compared to the deadline of the
 /// handover.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
+/// The time after which a member that may have lost the target looks again.
+const DOUBT_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum size of a page that is handed over, in compressed form. It is the maximum size of a
 /// key's state without the slot. A series takes 5 to 90 bytes.
 const SERIES_BYTES_MAX: usize = 60 * 1024;
-
-/// The settings for scraping all targets of a component.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Settings {
-    /// The time between two slots.
-    pub interval: Duration,
-    /// Credentials, TLS and proxies.
-    pub http: HttpClientOptions,
-    /// The limits of one request.
-    pub limits: Limits,
-    /// The value of the `Accept` header.
-    pub accept: String,
-    /// The format of pages without a usable content type.
-    pub fallback: Option<Protocol>,
-    /// The rules for accepting pages.
-    pub policy: Policy,
-    /// The relabeling rules for the series of the pages.
-    pub rules: SeriesRules,
-    /// True if additional series such as `scrape_timeout_seconds` are written (`extra_metrics`).
-    pub extra_metrics: bool,
-    /// The reason why no target is scraped, if there are too many targets.
-    pub refusal: Option<String>,
-}
 
 /// The state of a target before it is started here.
 #[derive(Debug, Default)]
@@ -111,6 +92,11 @@ impl Ended {
         self.life.farewell(self.ended_ms)
     }
 
+    /// Returns false if this member cannot tell that the series have ended, because it was stalled or is cut off.
+    pub(crate) fn may_end_series(&self) -> bool {
+        self.life.shared.as_deref().is_none_or(SharedTarget::may_end_series)
+    }
+
     /// Converts the state for the next run on this agent, with other settings.
     pub fn into_before(self) -> Before {
         let Ended { last_slot_ms, life, .. } = self;
@@ -133,14 +119,30 @@ pub struct Outcome {
 }
 
 /// Scrapes the target in its slots until `stop` is cancelled. `taken` is called for each slot that
-/// is done here. Tens of thousands of these futures may wait, so all values are made before the first wait: the future
-/// would keep the arguments, too.
+/// is done here.
 pub fn live(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>),
     before: Before,
     taken: impl Fn(i64, Outcome) + Send + Sync,
+    stop: CancellationToken,
+) -> impl Future<Output = Ended> + Send {
+    live_with(spec, settings, shared, None, before, move |slot_ms, outcome, _| taken(slot_ms, outcome), stop)
+}
+
+/// Does the same as [`live`]. With a `keeper`, the members of a cluster share the target. `taken` also gets the error
+/// if the receivers have refused the samples.
+///
+/// Tens of thousands of these futures may wait, so all values are made before the first wait: the future would keep
+/// the arguments, too.
+pub(crate) fn live_with(
+    spec: Arc<Spec>,
+    settings: Arc<Settings>,
+    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>),
+    keeper: Option<Keeper>,
+    before: Before,
+    taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
     let (fetcher, receivers, figures) = shared;
@@ -154,11 +156,18 @@ pub fn live(
             (staleness, Some((spec, settings)))
         }
     };
-    let mut life = Life { staleness, read_before, ..Life::new(spec, settings, fetcher, receivers, figures) };
+    let shared = keeper.map(|keeper| Box::new(SharedTarget::new(spec.key, keeper)));
+    let mut life =
+        Life { staleness, read_before, shared, ..Life::new(spec, settings, fetcher, receivers, figures) };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
     async move {
         while let Some(Turn { slot_ms, time_ms, is_late, missed }) = next_turn(&mut schedule, &stop).await {
+            if life.shared.as_ref().is_some_and(|shared| !shared.may_act()) {
+                // The target is about to be stopped.
+                let _ = Box::pin(tokio::time::timeout(DOUBT_PAUSE, stop.cancelled())).await;
+                continue;
+            }
             life.figures.missed.fetch_add(missed as u64, Ordering::Relaxed);
             life.figures.caught_up.fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
@@ -168,15 +177,21 @@ pub fn live(
                 stop.cancelled().await;
                 tokio::time::sleep(STOP_PATIENCE).await;
             };
-            tokio::select! {
-                outcome = scrape => {
-                    if let Some(passed_ms) = last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok()) {
+            let scraped = tokio::select! {
+                scraped = scrape => scraped,
+                () = cut => break,
+            };
+            match scraped {
+                Ok((outcome, refusal)) => {
+                    if let Some(passed_ms) = last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
+                    {
                         life.figures.interval(life.settings.interval, Duration::from_millis(passed_ms));
                     }
                     (last_slot_ms, last_time_ms) = (Some(slot_ms), Some(time_ms));
-                    taken(slot_ms, outcome);
+                    taken(slot_ms, outcome, refusal);
                 }
-                () = cut => break,
+                Err(Discard::Repeat) => continue,
+                Err(Discard::Skip) => {}
             }
             schedule.done(slot_ms, Clocks::read());
         }
@@ -231,6 +246,8 @@ struct Life {
     /// The settings with which the series of the last slot were read. Set only until the first slot
     /// with the current settings.
     read_before: Option<(Arc<Spec>, Arc<Settings>)>,
+    /// Set if the members of a cluster share the target.
+    shared: Option<Box<SharedTarget>>,
     failing: bool,
     /// True if the agent's log already has a line about left-out samples of this target: samples in
     /// the future, and repeated samples.
@@ -256,14 +273,15 @@ impl Life {
             staleness,
             recurrence,
             read_before,
+            shared: None,
             failing,
             told,
         }
     }
 
-    /// Takes one slot. Series such as `up` are written in any case. `time_ms` is the time of all
-    /// samples without their own.
-    async fn scrape(&mut self, time_ms: i64) -> Outcome {
+    /// Takes one slot. Series such as `up` are written unless the result is discarded. `time_ms` is the time of all
+    /// samples without their own. The result contains the error of receivers that refuse the samples.
+    async fn scrape(&mut self, time_ms: i64) -> Result<(Outcome, Option<ConsumeError>), Discard> {
         let started = Instant::now();
         let mut work = Work::begin("scrape");
         work.set("url.full", &self.spec.name);
@@ -271,6 +289,12 @@ impl Life {
         let settings = self.settings.clone();
         let scraped = self.page(time_ms, &mut counts).await;
         let duration = started.elapsed();
+        match (&mut self.shared, &scraped) {
+            (Some(shared), Ok(_)) => shared.check_success(started)?,
+            (Some(shared), Err(_)) if self.failing => shared.check_repeated_failure(started)?,
+            (Some(shared), Err(_)) => shared.check_first_failure(started).await?,
+            (None, _) => {}
+        }
         self.note(scraped.as_ref().err());
         let up = if scraped.is_ok() { 1.0 } else { 0.0 };
         let wrong = scraped.as_ref().err().map(|error| format!("{error:#}"));
@@ -288,7 +312,7 @@ impl Life {
             let (sample_limit, timeout) = (settings.policy.sample_limit, settings.limits.timeout);
             own.into_iter().chain([body_bytes, sample_limit as f64, timeout.as_secs_f64()])
         };
-        let (batch, samples) = match scraped {
+        let (mut batch, samples) = match scraped {
             Some(Scraped::Again(mut points)) => {
                 let samples = points.points.len();
                 let own = settings.own_series().zip(own(counts, 0));
@@ -299,13 +323,22 @@ impl Life {
             None => self.whole(SampleBatch::new(self.spec.key), None, time_ms, &mut counts, own),
         };
         work.set("alloy.samples", samples);
-        if let Err(error) = self.receivers.offer(&batch).await {
+        batch.set_lane(self.lane());
+        let refusal = self.receivers.offer(&batch).await.err();
+        if let Some(error) = &refusal {
             self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
         }
         self.recurrence.taken();
         self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
-        Outcome { error: wrong, duration, samples: counts.scraped }
+        let error =
+            wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
+        Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
+    }
+
+    /// Returns the lane of the target's batches. A shared lane keeps its order when the target moves.
+    fn lane(&self) -> u64 {
+        if self.shared.is_some() { shared_lane(self.spec.key) } else { self.spec.key }
     }
 
     /// Completes the samples of a page that was read whole: with staleness markers, and with the series that the agent
@@ -411,51 +444,9 @@ impl Life {
         Ok((scraped, body_bytes))
     }
 
-    /// Counts the failure, and logs only when a target begins to fail and when it can be scraped
-    /// again.
-    fn note(&mut self, error: Option<&anyhow::Error>) {
-        match error {
-            Some(error) => {
-                self.figures.failures.fetch_add(1, Ordering::Relaxed);
-                self.figures.refused(error);
-                if !self.failing {
-                    tracing::warn!(target = %self.spec.name, error = format!("{error:#}"), "a target cannot be scraped");
-                }
-            }
-            None => {
-                self.figures.scrapes.fetch_add(1, Ordering::Relaxed);
-                if self.failing {
-                    tracing::info!(target = %self.spec.name, "a target can be scraped again");
-                }
-            }
-        }
-        self.failing = error.is_some();
-    }
-
-    /// Counts samples that were left out, and logs this only once in a target's run.
-    fn note_left_out(&mut self, counts: Counts) {
-        let Counts { ahead, repeated, .. } = counts;
-        self.figures.ahead.fetch_add(ahead as u64, Ordering::Relaxed);
-        self.figures.repeated.fetch_add(repeated as u64, Ordering::Relaxed);
-        if ahead > 0 && !std::mem::replace(&mut self.told[0], true) {
-            tracing::warn!(
-                target = %self.spec.name,
-                samples = ahead,
-                "samples are left out: their timestamps are more than ten minutes ahead"
-            );
-        }
-        if repeated > 0 && !std::mem::replace(&mut self.told[1], true) {
-            tracing::warn!(
-                target = %self.spec.name,
-                samples = repeated,
-                "samples are left out: their series stand on the page more than once, and the first counts"
-            );
-        }
-    }
-
     /// Creates staleness markers for all series that the target had.
     fn farewell(&mut self, at_ms: i64) -> SampleBatch {
-        let mut batch = SampleBatch::new(self.spec.key);
+        let mut batch = SampleBatch::new(self.lane());
         let before = self.read_before.take();
         self.follow(&mut batch, None, at_ms, before.as_ref());
         let (spec, settings) = match &before {

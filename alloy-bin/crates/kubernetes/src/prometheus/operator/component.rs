@@ -21,6 +21,8 @@ use alloy_prometheus::scraper::Scraper;
 const COLLECT: Duration = Duration::from_millis(500);
 /// The minimum time between two plans, as in Prometheus' discovery.
 const PLAN_EVERY: Duration = Duration::from_secs(5);
+/// The time in which all members notice a change: the usual interval of the discovery in a `ScrapeConfig`.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of problems in the health message. The log contains all of them.
 const PROBLEMS_SHOWN: usize = 5;
 
@@ -44,6 +46,7 @@ impl<M: Monitors> Component for Operator<M> {
     fn build(arguments: Arguments<M>, context: Context) -> anyhow::Result<Self> {
         // No request is sent before `run`, but the server's address must be known.
         Api::shared(&arguments.access)?;
+        context.health.discovering();
         Ok(Operator {
             scraper: Scraper::new(&context, arguments.clustering.sharing)?,
             id: context.id,
@@ -151,6 +154,9 @@ impl<M: Monitors> Operator<M> {
         self.show(state);
         if has_changed {
             self.scraper.adopt(state.plan());
+        }
+        if is_known {
+            self.health.discovered(REFRESH_INTERVAL);
         }
         has_changed
     }

@@ -1,6 +1,7 @@
 //! Tests of a target's main loop with a server that plays targets, and a receiver that remembers every sample.
 
 mod known_series;
+mod shared;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,8 +12,8 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::scraping::in_flight::Budget;
-use crate::scraping::{Common, Compression};
-use alloy_component::http_client::HttpClient;
+use crate::scraping::{Common, Compression, Limits, Policy, SeriesRules};
+use alloy_component::http_client::{HttpClient, HttpClientOptions};
 use alloy_component::{ConsumeError, Consumer};
 use alloy_formats::{Escaping, Protocol, accept_header};
 use alloy_testing::{Behaviour, Targets};

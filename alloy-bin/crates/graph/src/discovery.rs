@@ -1,0 +1,49 @@
+//! The discovery on which clustered components depend. A member of a cluster is ready when all of it has answered, and
+//! the answers have reached these components.
+
+use std::time::Duration;
+
+use super::node::{Node, Role};
+use alloy_component::Changes;
+use alloy_component::ownership::Ownership;
+
+/// The interval of the reports while a discovery has not answered. An empty answer changes no exports, so it does not
+/// wake the graph.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Tells the cluster which discovery the member waits for, and how fast each clustered component learns of changes.
+/// Returns true if the member waits for some.
+pub(super) fn report(nodes: &[Node], changes: &Changes, ownership: &Ownership) -> bool {
+    let clustered = ownership.clustered_components();
+    // Each node comes after those that it needs.
+    let mut intervals: Vec<Duration> = Vec::with_capacity(nodes.len());
+    for node in nodes {
+        let own = match &node.role {
+            Role::Component(live) => live.context.health.refresh_interval(),
+            _ => Duration::ZERO,
+        };
+        let interval = node.needs.iter().map(|(_, need)| intervals[*need]).fold(own, Duration::max);
+        if clustered.contains(&node.id) {
+            ownership.set_refresh_interval(&node.id, interval);
+        }
+        intervals.push(interval);
+    }
+    let mut is_needed = vec![false; nodes.len()];
+    let mut awaited = Vec::new();
+    for (index, node) in nodes.iter().enumerate().rev() {
+        // The components in a `foreach` exist only after its discovery has answered, and may be clustered.
+        if !(is_needed[index]
+            || clustered.contains(&node.id)
+            || matches!(node.role, Role::Shape | Role::Keys))
+        {
+            continue;
+        }
+        node.needs.iter().for_each(|(_, need)| is_needed[*need] = true);
+        if let Role::Component(live) = &node.role
+            && (live.context.health.is_discovering() || changes.has_exports_of(&node.id))
+        {
+            awaited.push(node.id.clone());
+        }
+    }
+    ownership.report_discovery(awaited)
+}

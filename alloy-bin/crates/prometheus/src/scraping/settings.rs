@@ -1,0 +1,32 @@
+//! [`Settings`]: how the targets of a component are scraped.
+
+use std::time::Duration;
+
+use super::fetch::Limits;
+use super::policy::Policy;
+use super::series_rules::SeriesRules;
+use alloy_component::http_client::HttpClientOptions;
+use alloy_formats::Protocol;
+
+/// The settings for scraping all targets of a component.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Settings {
+    /// The time between two slots.
+    pub interval: Duration,
+    /// Credentials, TLS and proxies.
+    pub http: HttpClientOptions,
+    /// The limits of one request.
+    pub limits: Limits,
+    /// The value of the `Accept` header.
+    pub accept: String,
+    /// The format of pages without a usable content type.
+    pub fallback: Option<Protocol>,
+    /// The rules for accepting pages.
+    pub policy: Policy,
+    /// The relabeling rules for the series of the pages.
+    pub rules: SeriesRules,
+    /// True if additional series such as `scrape_timeout_seconds` are written (`extra_metrics`).
+    pub extra_metrics: bool,
+    /// The reason why no target is scraped, if there are too many targets.
+    pub refusal: Option<String>,
+}

@@ -1,0 +1,110 @@
+//! Tests of a target that members of a cluster share: its lane, and what a stalled or cut-off member writes.
+
+use super::*;
+use alloy_component::ownership::{self, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
+
+/// Starts a member in this process. It runs until the token is cancelled.
+async fn member(name: &str, join_addresses: Vec<String>, stop: &CancellationToken) -> Ownership {
+    let loopback = ([127, 0, 0, 1], 0).into();
+    let (node_name, gossip_listen) = (Some(name.to_owned()), Some(loopback));
+    let flags =
+        ClusterFlags { enabled: true, node_name, gossip_listen, join_addresses, ..Default::default() };
+    let Joined { ownership, member, .. } = ownership::start(&flags, "host", loopback).await.unwrap();
+    tokio::spawn(member.run(stop.clone()));
+    ownership
+}
+
+async fn until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Returns the shard of a member that acts on the target, beside another member that runs until `other` is cancelled.
+async fn acting(world: &World, other: &CancellationToken) -> Shard {
+    let me = member("me", Vec::new(), &CancellationToken::new()).await;
+    let shard = me.shard("test", Sharing::Clustered);
+    shard.set_keys(vec![(world.spec.key, "target")]);
+    me.activate().await;
+    assert!(matches!(shard.next().await, Turn::Start { .. }));
+    member("other", vec![me.peers()[0].address.clone()], other).await;
+    until("they see each other", || me.peers().len() == 2).await;
+    shard
+}
+
+fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
+    let (stop, settings) = (CancellationToken::new(), Arc::new(world.settings.clone()));
+    let fetcher = Fetcher::new(HttpClient::new(&settings.http));
+    let shared = (fetcher, Fanout::new(vec![receiver]), world.figures.clone());
+    let (spec, keeper) = (world.spec.clone(), Some(shard.keeper()));
+    let living = live_with(spec, settings, shared, keeper, Before::default(), |_, _, _| {}, stop.clone());
+    Living { task: tokio::spawn(living), stop }
+}
+
+fn ups(world: &World) -> Vec<f64> {
+    world.recorder.samples.borrow().iter().filter(|seen| seen.name == "up").map(|seen| seen.value).collect()
+}
+
+#[derive(Default)]
+struct Lanes(std::sync::Mutex<Vec<u64>>);
+
+#[async_trait]
+impl Consumer<SampleBatch> for Lanes {
+    async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
+        self.0.lock().unwrap().push(batch.lane());
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn all_batches_have_the_shared_lane() {
+    let (world, lanes) = (World::new().await, Arc::new(Lanes::default()));
+    let solo = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into()).await.unwrap();
+    let living = begin(&world, &solo.ownership.shard("test", Sharing::Clustered), lanes.clone());
+    until("known series", || lanes.0.lock().unwrap().len() >= 5).await;
+    world.targets.behave(0, Behaviour::Status(503));
+    until("a failure", || world.figures.failures.load(Ordering::Relaxed) > 0).await;
+    living.stop.cancel();
+    let farewell = living.task.await.unwrap().farewell().lane();
+    let lanes: BTreeSet<u64> = lanes.0.lock().unwrap().iter().copied().chain([farewell]).collect();
+    assert_eq!(lanes, [shared_lane(world.spec.key)].into());
+}
+
+#[tokio::test]
+async fn nothing_is_written_after_a_stall_until_the_target_is_claimed_again() {
+    let mut world = World::new().await;
+    world.settings.limits.timeout = Duration::from_millis(1500);
+    world.targets.behave(0, Behaviour::Hang);
+    let shard = acting(&world, &CancellationToken::new()).await;
+    let living = begin(&world, &shard, world.recorder.clone());
+    until("a scrape runs", || !world.targets.scrapes(0).is_empty()).await;
+    world.targets.behave(0, Behaviour::Text);
+    // The runtime has one thread, so this stalls all tasks.
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(!shard.keeper().may_act(world.spec.key), "the membership task has not run yet");
+    assert!(matches!(shard.next().await, Turn::Stop { .. }));
+    tokio::time::sleep(3 * INTERVAL).await;
+    living.stop.cancel();
+    assert!(!living.task.await.unwrap().may_end_series());
+    assert_eq!((ups(&world), world.targets.scrapes(0).len()), (vec![], 1));
+    shard.stopped(world.spec.key, None);
+    assert!(matches!(shard.next().await, Turn::Start { .. }));
+}
+
+#[tokio::test]
+async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_has_reached() {
+    let (world, other) = (World::new().await, CancellationToken::new());
+    let shard = acting(&world, &other).await;
+    other.cancel();
+    world.targets.behave(0, Behaviour::Status(503));
+    // The first scrapes fail before the member has noticed the silence.
+    let _living = begin(&world, &shard, world.recorder.clone());
+    until("some scrapes", || world.targets.scrapes(0).len() >= 4).await;
+    assert_eq!(ups(&world), [0.0; 0]);
+    world.targets.behave(0, Behaviour::Text);
+    until("the target is up", || ups(&world).last() == Some(&1.0)).await;
+    world.targets.behave(0, Behaviour::Status(503));
+    until("the target is down", || ups(&world).last() == Some(&0.0)).await;
+}

@@ -1,0 +1,132 @@
+//! Only a member that can do the work owns it: real agents whose discovery fails, or that lack a component.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use alloy_bin::components::registrations;
+use alloy_bin::testing::Targets;
+use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+
+/// The time after which a test has hung.
+const PATIENCE: Duration = Duration::from_secs(60);
+const CLUSTERING: &str = "forward_to = []\nclustering {\nenabled = true\n}";
+
+fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[SocketAddr]) -> Process {
+    let config = folder.join(format!("{name}.alloy"));
+    std::fs::write(&config, text).expect("a writable folder");
+    let flags = Flags { config, folder: folder.to_owned(), name, address, join };
+    Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
+}
+
+async fn until(what: &str, agent: &Process, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "not in time: {what}:\n{}", agent.last_words(12));
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns the detail of the agent's problem with this title.
+fn problem(agent: &Process, title: &str) -> Option<String> {
+    let answer: serde_json::Value = serde_json::from_str(&agent.get("/api/v0/problems").ok()?).ok()?;
+    let problem = answer["problems"].as_array()?.iter().find(|problem| problem["title"] == title)?;
+    problem["detail"].as_str().map(str::to_owned)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_waits_for_every_kind_of_discovery() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    // This server has none of the paths that discovery asks for.
+    let server = Targets::start(1, 1).await.expect("a port");
+    let (url, file) = (format!("\"http://{}\"", server.address()), folder.path().join("targets.json"));
+    std::fs::write(&file, "broken").expect("a writable folder");
+    let (mut text, mut expected) = (String::new(), Vec::new());
+    for name in registrations().iter().map(|registration| registration.name()) {
+        let arguments = match name {
+            // The first would ask the machine's name server, and has its code in common with `discovery.http`. The
+            // others cannot fail.
+            "discovery.dns" | "discovery.process" | "discovery.relabel" => continue,
+            "discovery.docker" => format!("host = {url}"),
+            "discovery.ec2" => {
+                format!("endpoint = {url}\nregion = \"r\"\naccess_key = \"a\"\nsecret_key = \"s\"")
+            }
+            "discovery.file" => format!("files = [{file:?}]"),
+            "discovery.http" => format!("url = {url}"),
+            "discovery.kubernetes" => format!("api_server = {url}\nrole = \"pod\""),
+            _ if name.starts_with("discovery.") => panic!("{name} is missing in this test"),
+            _ if name.starts_with("prometheus.operator.") || name == "loki.source.podlogs" => {
+                format!("client {{\napi_server = {url}\n}}\n{CLUSTERING}")
+            }
+            _ => continue,
+        };
+        text += &format!("{name} \"a\" {{\n{arguments}\n}}\n");
+        if let Some(kind) = name.strip_prefix("discovery.") {
+            text +=
+                &format!("prometheus.scrape \"{kind}\" {{\ntargets = {name}.a.targets\n{CLUSTERING}\n}}\n");
+        }
+        expected.push(format!("{name}.a"));
+    }
+    expected.sort();
+    let addresses = free_addresses(2).expect("free ports");
+    let member = start(folder.path(), "member", &text, addresses[0], &addresses[..1]);
+    let single = start(folder.path(), "single", &text, addresses[1], &[]);
+    until("an agent without a cluster is ready", &single, || single.is_ready()).await;
+    until("the member waits", &member, || {
+        let detail = problem(&member, "Waiting for discovery").unwrap_or_default();
+        let mut awaited: Vec<&str> = detail.split(", ").collect();
+        awaited.sort_unstable();
+        awaited == expected
+    })
+    .await;
+    assert!(!member.is_ready());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let targets = Targets::start(1, 1).await.expect("a port");
+    let (file, other) = (folder.path().join("targets.json"), folder.path().join("other.json"));
+    for file in [&file, &other] {
+        std::fs::write(file, "broken").expect("a writable folder");
+    }
+    let text = format!(
+        "discovery.file \"a\" {{\nfiles = [{file:?}]\nrefresh_interval = \"100ms\"\n}}
+        discovery.relabel \"a\" {{\ntargets = discovery.file.a.targets\n}}
+        prometheus.scrape \"a\" {{\ntargets = discovery.relabel.a.output\n{CLUSTERING}\n}}
+        discovery.file \"not_shared\" {{\nfiles = [{other:?}]\n}}
+        prometheus.scrape \"not_shared\" {{\ntargets = discovery.file.not_shared.targets\nforward_to = []\n}}"
+    );
+    let addresses = free_addresses(1).expect("a free port");
+    let member = start(folder.path(), "member", &text, addresses[0], &addresses);
+    let waits =
+        || problem(&member, "Waiting for discovery").is_some_and(|detail| detail == "discovery.file.a");
+    until("it waits", &member, waits).await;
+    assert!(!member.is_ready());
+    std::fs::write(&file, format!(r#"[{{"targets": ["{}"]}}]"#, targets.address())).expect("writable");
+    until("it is ready", &member, || member.is_ready()).await;
+    let keys = member.get("/api/v0/cluster/ownership").expect("it answers");
+    assert!(keys.contains(&targets.address().to_string()), "{keys}");
+    assert!(!member.last_words(100).contains("continues without its targets"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_share_of_a_member_without_the_component_is_scraped_and_reported() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let targets = Targets::start(30, 1).await.expect("a port");
+    let text = format!(
+        "prometheus.scrape \"a\" {{\ntargets = {}\nscrape_interval = \"1s\"\nscrape_timeout = \"1s\"\n{CLUSTERING}\n}}",
+        targets.to_configuration()
+    );
+    let addresses = free_addresses(2).expect("free ports");
+    let bert = start(folder.path(), "bert", "", addresses[1], &addresses);
+    until("bert is ready", &bert, || bert.is_ready()).await;
+    let anna = start(folder.path(), "anna", &text, addresses[0], &addresses);
+    until("all targets are scraped", &anna, || targets.scrape_counts().iter().all(|count| *count > 0)).await;
+    let is_named = |detail: String| detail.contains("of member bert: http://");
+    until("it is reported", &anna, || problem(&anna, "Targets unknown to their owner").is_some_and(is_named))
+        .await;
+    let page = anna.get("/metrics").expect("it answers");
+    let mut taken = page.lines().filter(|line| line.starts_with("alloy_ownership_keys_taken_over{"));
+    assert!(taken.any(|line| line.contains("\"unknown\"") && !line.ends_with(" 0")), "{page}");
+}
