@@ -21,6 +21,12 @@ impl Handover {
         is_current && entry.acts() && !entry.is_in_doubt && entry.incoming.is_none()
     }
 
+    /// Returns true if this node has started the key before its last interruption.
+    #[cfg(feature = "testing")]
+    pub(crate) fn is_in_doubt(&self, key: Key) -> bool {
+        self.entries.get(&key).is_some_and(|entry| entry.is_in_doubt)
+    }
+
     /// Handles a new interruption in the view.
     pub(super) fn ask_again(&mut self, now: Instant) {
         let busy = self.entries.iter().filter(|(_, entry)| !matches!(entry.role, Role::Idle));

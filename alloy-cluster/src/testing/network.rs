@@ -20,8 +20,8 @@ use crate::swim::Everybody;
 use crate::timers::Timers;
 use crate::versions::Versions;
 use crate::{
-    Activity, ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase,
-    Rendezvous, Sharder, Swim, SwimConfig, View,
+    ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase, Rendezvous,
+    Sharder, Swim, SwimConfig, View,
 };
 
 /// Time that a new node waits for an answer before it becomes active.
@@ -411,12 +411,12 @@ impl Network {
         actors
     }
 
-    /// Returns true if exactly one node acts on every key, this node is the owner, and it is not about to stop the key.
+    /// Returns true if exactly one node acts on every key, this node is the owner, and it does not have to claim the key again.
     pub fn is_settled(&self) -> bool {
         self.actors().iter().all(|(key, actors)| match actors.as_slice() {
             [one] => {
                 let Simulated { swim, handover, .. } = &self.nodes[one];
-                let status = handover.status(*key).filter(|status| status.activity == Activity::Acting);
+                let status = handover.status(*key).filter(|_| !handover.is_in_doubt(*key));
                 // A node that is cut off claims its keys again when it hears the members in its view.
                 let is_cut_off = swim.view().members().len() > 2 && swim.lease().cut_off.is_some();
                 !is_cut_off && status.is_some_and(|status| status.owner.as_ref() == Some(one))
