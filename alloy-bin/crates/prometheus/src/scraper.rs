@@ -137,14 +137,19 @@ impl Scraper {
         let mut targets: HashMap<u64, Life> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
-        let (mut stopped, mut flushing) = (Vec::new(), JoinSet::new());
+        let (mut stopped, mut flushing) = (Vec::<(u64, Option<Ended>)>::new(), JoinSet::new());
         let mut fallback = Fallback::new(self);
         loop {
             self.running.store(targets.len(), Ordering::Relaxed);
             if flushing.is_empty() && !stopped.is_empty() {
                 let (receivers, stopped) = (self.current().receivers.clone(), std::mem::take(&mut stopped));
+                // After a stall the targets have moved already, or stay here. A flush would only delay them.
+                let keeper = self.shard.keeper();
+                let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
                 flushing.spawn(async move {
-                    receivers.flush().await;
+                    if is_planned {
+                        receivers.flush().await;
+                    }
                     stopped
                 });
             }
