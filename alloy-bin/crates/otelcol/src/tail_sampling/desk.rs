@@ -15,6 +15,7 @@ use super::metrics::collect;
 use super::{Settings, records};
 use crate::otlp::Output;
 use crate::ottl::Complaints;
+use alloy_component::ownership::Sharing;
 use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{Error, Journal, Piece, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
@@ -68,10 +69,14 @@ enum Phase {
 impl Desk {
     /// Continues with the traces that the log has.
     pub(crate) fn open(context: &Context, settings: Settings, output: Output) -> anyhow::Result<Self> {
-        let Settings { limits, policies, blocks, drops_pending, .. } = settings;
+        let Settings { limits, policies, blocks, drops_pending, sharing } = settings;
         let mut sampler = TailSampler::new(limits, policies);
         let now = Instant::now();
         let directory = context.storage.join("wal").join("undecided");
+        if sharing == Sharing::Clustered && directory.exists() {
+            // All members may have stopped. Then each log can have a part of any trace, and the others may start later.
+            sampler.handle_failure(now, Box::new(|_| true));
+        }
         let journal =
             Journal::open(&directory, &context.id, |found| records::replay(&mut sampler, now, found))?;
         let traces = sampler.replayed(now, RETURN_WAIT);
