@@ -15,6 +15,7 @@ mod fallback;
 mod fuzz_seeds;
 mod http_block;
 mod leaving;
+mod one_writer;
 mod operating;
 mod otlp;
 mod own_metrics;

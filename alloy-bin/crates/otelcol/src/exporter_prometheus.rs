@@ -1,7 +1,15 @@
 //! `otelcol.exporter.prometheus`: converts OTLP metrics to samples and passes them to components of
 //! the namespace `prometheus`.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `recurrence.rs` | recognizes messages with the series of the last one |
+//! | `sharing.rs` | in a cluster, passes each resource to the member that writes its series |
+//! | `writers.rs` | the members that can write for each other |
 
 mod recurrence;
+mod sharing;
+mod writers;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -11,19 +19,22 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use self::recurrence::{Next, Recurrence};
+use self::sharing::Shared;
 use crate::otlp::DebugMetrics;
+use alloy_component::ownership::Sharing;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Fanout, Lanes, MetricsReceiver, OtelConsumer,
     export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, SampleBatch, Signal};
-use alloy_otlp::{Deltas, PrometheusOptions, Resource, Translated};
+use alloy_formats::telemetry::{OtlpBatch, Page, SampleBatch, Signal, shared_lane};
+use alloy_otlp::{Deltas, PrometheusOptions, Resource, Translated, Writer};
 
 /// The arguments of `otelcol.exporter.prometheus`.
 pub struct Arguments {
     now: Now,
     gc_frequency: Duration,
+    sharing: Sharing,
 }
 
 /// The conversion options and the consumers, which can change while the component runs.
@@ -65,7 +76,8 @@ impl Decode for Arguments {
             body.error_at("gc_frequency", "must be above zero");
         }
         let forward_to: Vec<MetricsReceiver> = body.required("forward_to");
-        Arguments { now: Now { options, next: Fanout::new(forward_to) }, gc_frequency }
+        let sharing = body.block("clustering").unwrap_or(Sharing::Clustered);
+        Arguments { now: Now { options, next: Fanout::new(forward_to) }, gc_frequency, sharing }
     }
 }
 
@@ -77,19 +89,55 @@ const TURNS: usize = 64;
 /// The component `otelcol.exporter.prometheus`.
 pub struct ExporterPrometheus {
     bridge: Arc<Bridge>,
+    sharing: Sharing,
+    /// The way to other members, if the agent is in a cluster and shares the resources.
+    shared: Option<Arc<Shared>>,
+}
+
+/// The way in which a member of a cluster writes series.
+#[derive(Clone, Copy)]
+struct Share {
+    /// A hash of all settings that determine the series and their endpoints.
+    destination: u64,
+    writer: Writer,
+}
+
+/// What is remembered of the resources that are processed one after the other.
+#[derive(Default)]
+struct Turn {
+    recurrences: Lanes<Recurrence>,
+    /// In a cluster, the latest timestamp of each resource, by the hash of its attributes.
+    latest_ms: Lanes<i64>,
+}
+
+impl Turn {
+    /// True if the resource has had a later sample than all of these.
+    fn is_late(&mut self, resource: &Resource<'_>, samples: &SampleBatch) -> bool {
+        let latest_ms = match samples.points() {
+            Some(points) => points.iter().map(|(time_ms, _)| *time_ms).max(),
+            None => samples.iter().map(|sample| sample.timestamp_ms).max(),
+        };
+        let Some(latest_ms) = latest_ms else { return false };
+        let (key, now) = (resource.attributes_hash(), Instant::now());
+        let is_late = self.latest_ms.get(key, now).is_some_and(|before_ms| *before_ms > latest_ms);
+        if !is_late {
+            self.latest_ms.insert(key, latest_ms, now);
+        }
+        is_late
+    }
 }
 
 struct Bridge {
     now: Mutex<Now>,
     gc_frequency: Mutex<Duration>,
-    turns: [tokio::sync::Mutex<Lanes<Recurrence>>; TURNS],
+    turns: [tokio::sync::Mutex<Turn>; TURNS],
     deltas: RwLock<Deltas>,
     samples: AtomicU64,
     dropped: AtomicU64,
 }
 
 impl Bridge {
-    fn new(Arguments { now, gc_frequency }: Arguments) -> Self {
+    fn new(Arguments { now, gc_frequency, .. }: Arguments) -> Self {
         Bridge {
             now: Mutex::new(now),
             gc_frequency: Mutex::new(gc_frequency),
@@ -114,7 +162,7 @@ impl Bridge {
         &self,
         batch: &OtlpBatch,
         (index, resource): (usize, &Resource<'_>),
-        options: PrometheusOptions,
+        (writer, options): (Writer, PrometheusOptions),
         recurrence: &mut Recurrence,
         was_read: &Arc<AtomicBool>,
     ) -> Translated {
@@ -122,9 +170,11 @@ impl Bridge {
         let next = recurrence.look(resource, options, now);
         if let Next::Again(series, points) = next {
             let (body, was_read) = (batch.body.clone(), was_read.clone());
+            let lane = resource.lane;
             let read = move || {
                 was_read.store(true, Ordering::Relaxed);
-                let resource = Resource::all(&body).nth(index).expect("the message has not changed");
+                let mut resource = Resource::all(&body).nth(index).expect("the message has not changed");
+                resource.lane = lane;
                 resource.translate(options, &Deltas::default(), now).samples
             };
             let samples = SampleBatch::again(resource.lane, series, points, Arc::new(read));
@@ -132,12 +182,65 @@ impl Bridge {
         }
         let mut translated = {
             let deltas = self.deltas.read().unwrap_or_else(PoisonError::into_inner);
-            resource.translate(options, &deltas, now)
+            resource.translate_as(writer, options, &deltas, now)
         };
         if let Next::Expect(read) = next {
             recurrence.expect(&mut translated, &read, now);
         }
         translated
+    }
+
+    /// Converts metrics, and passes the samples to the receivers. `share` is `None` if no other agent has these series.
+    async fn write(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
+        let writer = share.map_or(Writer::Single, |share| share.writer);
+        let Now { options, next } = self.now();
+        let (mut dropped, mut reason) = (0, "");
+        for (index, mut resource) in Resource::all(&batch.body).enumerate() {
+            if let Some(share) = share {
+                resource.lane = shared_lane(resource.lane ^ share.destination);
+            }
+            let mut turn = self.turns[(resource.lane % TURNS as u64) as usize].lock().await;
+            let mut recurrence = turn.recurrences.remove(resource.lane).unwrap_or_default();
+            let was_read = Arc::new(AtomicBool::new(false));
+            let mut translated =
+                self.translate(batch, (index, &resource), (writer, options), &mut recurrence, &was_read);
+            if share.is_some() && turn.is_late(&resource, &translated.samples) {
+                // The connectors of all members send the same resources. Their series differ, except for these.
+                let options = PrometheusOptions { target_info: false, scope_info: false, ..options };
+                let deltas = self.deltas.read().unwrap_or_else(PoisonError::into_inner);
+                translated = resource.translate_as(writer, options, &deltas, Instant::now());
+            }
+            let mut taken = Ok(());
+            if !translated.samples.is_empty() {
+                taken = next.offer(&translated.samples).await;
+                if was_read.load(Ordering::Relaxed) {
+                    recurrence.was_read();
+                }
+            }
+            turn.recurrences.insert(resource.lane, recurrence, Instant::now());
+            // If a later resource is refused, the sender repeats the whole message. The repeated
+            // message gives the same samples, so no series gets a value twice.
+            taken?;
+            self.samples.fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
+            if !translated.additions.is_empty() {
+                self.deltas.write().unwrap_or_else(PoisonError::into_inner).commit(translated.additions);
+            }
+            dropped += translated.dropped;
+            reason = if reason.is_empty() { translated.reason } else { reason };
+        }
+        if dropped > 0 {
+            self.dropped.fetch_add(dropped, Ordering::Relaxed);
+            batch.dropped.note(dropped, reason);
+        }
+        Ok(())
+    }
+
+    /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.
+    fn destination(&self) -> Option<u64> {
+        let Now { options, next } = self.now();
+        let PrometheusOptions { scope_labels, suffixes, resource_labels, .. } = options;
+        let text = format!("{scope_labels} {suffixes} {resource_labels} {}", next.destination()?);
+        Some(twox_hash::XxHash3_64::oneshot(text.as_bytes()))
     }
 }
 
@@ -148,19 +251,38 @@ impl Component for ExporterPrometheus {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
+        let sharing = arguments.sharing;
         let bridge = Arc::new(Bridge::new(arguments));
-        context.exports.set("input", Value::from(bridge.clone() as OtelConsumer));
-        Ok(ExporterPrometheus { bridge })
+        let is_shared = sharing == Sharing::Clustered && context.ownership.has_cluster();
+        let shared = is_shared.then(|| Shared::new(&context.ownership, context.id.clone(), bridge.clone()));
+        let input: OtelConsumer = match &shared {
+            Some(shared) => shared.clone(),
+            None => bridge.clone(),
+        };
+        context.exports.set("input", Value::from(input));
+        Ok(ExporterPrometheus { bridge, sharing, shared })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        while tokio::time::timeout(self.bridge.age(), stop.cancelled()).await.is_err() {
-            let mut deltas = self.bridge.deltas.write().unwrap_or_else(PoisonError::into_inner);
-            deltas.forget(Instant::now(), self.bridge.age());
-        }
+        let forgetting = async {
+            while tokio::time::timeout(self.bridge.age(), stop.cancelled()).await.is_err() {
+                let mut deltas = self.bridge.deltas.write().unwrap_or_else(PoisonError::into_inner);
+                deltas.forget(Instant::now(), self.bridge.age());
+            }
+        };
+        let following = async {
+            if let Some(shared) = &self.shared {
+                shared.follow(&stop).await;
+            }
+        };
+        tokio::join!(forgetting, following);
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            arguments.sharing == self.sharing,
+            "clustering is switched by a restart of the component"
+        );
         *self.bridge.now.lock().unwrap_or_else(PoisonError::into_inner) = arguments.now;
         *self.bridge.gc_frequency.lock().unwrap_or_else(PoisonError::into_inner) = arguments.gc_frequency;
         Ok(())
@@ -183,6 +305,9 @@ impl Component for ExporterPrometheus {
         let streams = self.bridge.deltas.read().unwrap_or_else(PoisonError::into_inner).len();
         let help = "Streams of deltas that are added up.";
         page.gauge("alloy_otelcol_exporter_prometheus_delta_streams", help, &[], streams as f64);
+        if let Some(shared) = &self.shared {
+            shared.collect(page);
+        }
     }
 }
 
@@ -193,36 +318,7 @@ impl Consumer<OtlpBatch> for Bridge {
             batch.dropped.note(batch.items.into(), "otelcol.exporter.prometheus takes metrics alone");
             return Ok(());
         }
-        let Now { options, next } = self.now();
-        let (mut dropped, mut reason) = (0, "");
-        for (index, resource) in Resource::all(&batch.body).enumerate() {
-            let mut lanes = self.turns[(resource.lane % TURNS as u64) as usize].lock().await;
-            let mut recurrence = lanes.remove(resource.lane).unwrap_or_default();
-            let was_read = Arc::new(AtomicBool::new(false));
-            let translated = self.translate(batch, (index, &resource), options, &mut recurrence, &was_read);
-            let mut taken = Ok(());
-            if !translated.samples.is_empty() {
-                taken = next.offer(&translated.samples).await;
-                if was_read.load(Ordering::Relaxed) {
-                    recurrence.was_read();
-                }
-            }
-            lanes.insert(resource.lane, recurrence, Instant::now());
-            // If a later resource is refused, the sender repeats the whole message. The repeated
-            // message gives the same samples, so no series gets a value twice.
-            taken?;
-            self.samples.fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
-            if !translated.additions.is_empty() {
-                self.deltas.write().unwrap_or_else(PoisonError::into_inner).commit(translated.additions);
-            }
-            dropped += translated.dropped;
-            reason = if reason.is_empty() { translated.reason } else { reason };
-        }
-        if dropped > 0 {
-            self.dropped.fetch_add(dropped, Ordering::Relaxed);
-            batch.dropped.note(dropped, reason);
-        }
-        Ok(())
+        self.write(batch, None).await
     }
 
     async fn durable(&self) {

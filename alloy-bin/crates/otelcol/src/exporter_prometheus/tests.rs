@@ -3,6 +3,8 @@
 use super::*;
 use alloy_otlp::otlp_from_json;
 
+mod members;
+
 #[derive(Default)]
 struct Script {
     taken: Mutex<Vec<(String, f64)>>,
@@ -49,7 +51,8 @@ async fn a_refusal_reaches_the_sender_and_what_it_sends_again_counts_once() {
         keep_identifying: false,
     };
     let now = Now { options, next: Fanout::new(vec![script.clone() as MetricsReceiver]) };
-    let bridge = Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1) });
+    let bridge =
+        Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
     *script.refuses.lock().unwrap() = true;
     let first = message(1);
     assert!(matches!(bridge.consume(&first).await, Err(ConsumeError::Full { .. })));
@@ -105,7 +108,8 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         keep_identifying: false,
     };
     let now = Now { options, next: Fanout::new(vec![receiver.clone() as MetricsReceiver]) };
-    let bridge = Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1) });
+    let bridge =
+        Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
     let send = async |values: std::ops::Range<u32>| {
         for value in values {
             let text = format!(
