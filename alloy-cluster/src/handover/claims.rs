@@ -122,6 +122,9 @@ impl Handover {
 
     /// Starts to own a key by asking the members that may act on it or have its state.
     fn begin(&mut self, now: Instant, key: Key, owner: Option<NodeName>, successor: Option<NodeName>) {
+        if owner.as_ref().is_some_and(|owner| self.view.member(owner).is_none()) {
+            self.entry(now, key).may_lack_state = true;
+        }
         let lives = |name: &NodeName| self.view.member(name).is_some();
         let (waiting, asked) = match (owner, successor) {
             (Some(owner), _) if owner != self.me && lives(&owner) => (vec![owner], Asked::OwnerBefore),
@@ -149,6 +152,7 @@ impl Handover {
             return self.start(now, key, Knowledge::Certain);
         }
         for name in &waiting {
+            self.tell_expected(name);
             self.outbox.claim(name, key);
         }
         let claim = Claim {
@@ -205,6 +209,8 @@ impl Handover {
         let view = self.view.clone();
         let entry = self.entry(now, key);
         let held = entry.copy.take();
+        let knowledge =
+            if std::mem::take(&mut entry.may_lack_state) { Knowledge::Uncertain } else { knowledge };
         let term = match (&held, knowledge) {
             (Some(held), _) => held.copy.version.term + 1,
             (None, Knowledge::Certain) => 1,
@@ -257,7 +263,7 @@ impl Handover {
             entry.write(me.clone(), state);
         }
         if let Some(incoming) = entry.incoming.take()
-            && entry.is_outranked_by(&incoming)
+            && entry.is_outranked_by(&incoming, self.restart.history)
         {
             entry.copy = Some(*incoming);
         }
@@ -366,7 +372,7 @@ impl Handover {
                 held.source = Source::Writer;
             }
             let held = Held { copy, source };
-            if entry.is_outranked_by(&held) {
+            if entry.is_outranked_by(&held, self.restart.history) {
                 match &entry.role {
                     Role::Idle | Role::Claiming(_) => {
                         entry.copy = Some(held);

@@ -5,6 +5,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::loans::Loan;
+use super::saved::History;
 use super::types::Version;
 use super::wire::Copy;
 use crate::NodeName;
@@ -16,6 +17,8 @@ pub(super) struct Entry {
     pub(super) wanted_at: Instant,
     /// True if this node was stalled or cut off since it started the key, so that another member may act on it.
     pub(super) is_in_doubt: bool,
+    /// True if a member that may have a state of the key is gone, until the key starts.
+    pub(super) may_lack_state: bool,
     pub(super) owner: Option<NodeName>,
     pub(super) successor: Option<NodeName>,
     pub(super) role: Role,
@@ -64,6 +67,7 @@ impl Entry {
             wanted: false,
             wanted_at: now,
             is_in_doubt: false,
+            may_lack_state: false,
             owner: None,
             successor: None,
             role: Role::Idle,
@@ -92,13 +96,15 @@ impl Entry {
     }
 
     /// Returns true if the other state has to replace the known one.
-    pub(super) fn is_outranked_by(&self, other: &Held) -> bool {
+    pub(super) fn is_outranked_by(&self, other: &Held, history: History) -> bool {
         let Some(known) = &self.copy else { return true };
         let (old, new) = (&known.copy, &other.copy);
         // A start without a state has term 0 or 1. If two writers have the same such term, one of them started without
-        // knowing the state on the other's disk.
-        let are_rivals =
-            old.writer != new.writer && old.version.term == new.version.term && new.version.term <= 1;
+        // knowing the state on the other's disk. But in a cluster that has kept running, that is an older copy.
+        let are_rivals = history == History::Unknown
+            && old.writer != new.writer
+            && old.version.term == new.version.term
+            && new.version.term <= 1;
         if are_rivals && (known.source == Source::Saved) != (other.source == Source::Saved) {
             return other.source == Source::Saved;
         }

@@ -243,7 +243,7 @@ impl Handover {
             Ok(Message::Taken(keys)) => self.handle_taken(from, keys),
             Ok(Message::Rules(rules)) => self.handle_rules(from, rules),
             Ok(Message::Expected(names)) => self.handle_expected(now, from, names),
-            Ok(Message::Established) => self.establish(now),
+            Ok(Message::Established) => self.handle_established(now),
             Ok(Message::Summary(summary)) => self.handle_summary(now, from, summary),
             Ok(Message::Buckets { digest, sums }) => self.handle_buckets(from, digest, &sums),
             Ok(Message::Keys(reply)) => self.handle_keys(now, from, reply),
@@ -419,8 +419,9 @@ impl Handover {
     /// Stores a state from another source if it is newer than the known one.
     pub(super) fn keep_if_newer(&mut self, now: Instant, key: Key, held: Held) {
         let is_known = self.entries.contains_key(&key);
+        let history = self.restart.history;
         let entry = self.entry(now, key);
-        if entry.is_outranked_by(&held) {
+        if entry.is_outranked_by(&held, history) {
             entry.copy = Some(held);
             self.restart.note_change(key);
         }

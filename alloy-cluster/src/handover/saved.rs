@@ -26,9 +26,19 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Interval at which a waiting node tells the members whom it expects.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Whether the states in the cluster descend from those on the disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum History {
+    #[default]
+    Unknown,
+    /// The cluster has kept running while a member stopped.
+    Continued,
+}
+
 /// The start of a node that keeps states on its disk.
 #[derive(Default)]
 pub(super) struct Restart {
+    pub(super) history: History,
     /// True until the caller has passed its saved states.
     pub(super) is_loading: bool,
     /// True from the start until this node is established. Always false if it keeps no states.
@@ -145,24 +155,28 @@ impl Handover {
 
     /// Ends the wait if the new view allows it.
     pub(super) fn follow_restart(&mut self, now: Instant, before: &View) {
+        let view = self.view.clone();
+        let has_one_stopped = before.members().iter().any(|old| {
+            let new = view.member(&old.node.name);
+            old.phase != Phase::Joining && new.is_none_or(|new| new.node.incarnation != old.node.incarnation)
+        });
+        if has_one_stopped && !self.restart.is_waiting() {
+            return self.handle_established(now);
+        }
         if !self.restart.is_new {
             return;
         }
-        let view = self.view.clone();
         if view.members().len() > 1 {
             self.restart.until.get_or_insert(now + WAIT_MAX);
             if self.restart.alone_until.take().is_some() {
                 self.place_all(now);
             }
         }
-        let has_one_stopped = before.members().iter().any(|old| {
-            let new = view.member(&old.node.name);
-            old.phase != Phase::Joining && new.is_none_or(|new| new.node.incarnation != old.node.incarnation)
-        });
-        if !self.do_all_understand(SINCE_VERSION) || has_one_stopped && !self.restart.is_waiting() {
+        if !self.do_all_understand(SINCE_VERSION) {
             self.establish(now);
         } else if self.awaited().next().is_none() {
             self.end_wait(now);
+            self.others().iter().for_each(|name| self.tell_expected(name));
         } else {
             self.restart.tell_at = Some(now);
         }
@@ -186,9 +200,9 @@ impl Handover {
     }
 
     /// Tells a member whom this node expects. The message precedes all answers, so a claimant that has its answer also
-    /// knows that it has to wait.
+    /// knows that it has to wait. It is also sent without names, because an established member answers it.
     pub(super) fn tell_expected(&mut self, to: &NodeName) {
-        if !self.restart.expected.is_empty() && self.view.understands(to, SINCE_VERSION) {
+        if self.restart.is_new && self.view.understands(to, SINCE_VERSION) {
             let names = self.awaited().cloned().collect();
             self.outbox.first(to, Message::Expected(names));
         }
@@ -204,7 +218,16 @@ impl Handover {
         }
     }
 
-    pub(super) fn establish(&mut self, now: Instant) {
+    pub(super) fn handle_established(&mut self, now: Instant) {
+        (self.restart.is_new, self.restart.history) = (false, History::Continued);
+        self.end_wait(now);
+    }
+
+    /// Stops waiting for members, whether or not they are back.
+    fn establish(&mut self, now: Instant) {
+        if self.awaited().next().is_some() {
+            self.entries.values_mut().for_each(|entry| entry.may_lack_state |= !entry.acts());
+        }
         self.restart.is_new = false;
         self.end_wait(now);
     }

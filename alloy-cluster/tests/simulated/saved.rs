@@ -189,3 +189,47 @@ fn the_successor_learns_which_copies_it_has_to_save() {
         assert_eq!(changed, kept);
     }
 }
+
+#[test]
+fn a_copy_that_a_successor_has_saved_does_not_rewind_the_owner() {
+    for seed in 0..4 {
+        let mut network = Network::new(NetworkOptions::healthy(seed), KEYS);
+        for name in NAMES {
+            network.start_with(name, |handover, now| handover.expect_saved_states(now, &Hint::default()));
+        }
+        // All keys start on their owners, in the first term.
+        network.run_for(seconds(5), |_| {});
+        NAMES
+            .into_iter()
+            .for_each(|name| network.with_handover(name, |handover, now| handover.restore(now, [])));
+        network.run_for(seconds(5), |_| {});
+        let handover = network.handover("node-0");
+        let states =
+            (0..KEYS).filter_map(|key| handover.state(key).map(|(version, state)| (key, version, state)));
+        let disk = Disk { states: states.collect(), ..save(&network, "node-0") };
+        network.run_for(seconds(10), |_| {});
+        // A crash loses the last replicate interval.
+        let counts = (0..KEYS).map(|key| (key, network.newest(key) - 10)).collect();
+        let since = network.started().len();
+        start(&mut network, "node-0", &disk);
+        network.run_for(seconds(3), |_| {});
+        network.crash("node-1");
+        network.run_for(seconds(5), |_| {});
+        check_continued(&network, since, &counts);
+    }
+}
+
+#[test]
+fn a_member_that_returns_after_the_wait_brings_its_states() {
+    let mut network = cluster(NetworkOptions::healthy(1));
+    let (disks, counts) = stop_all(&mut network);
+    start(&mut network, "node-0", &disks[0]);
+    start(&mut network, "node-1", &disks[1]);
+    network.run_for(seconds(150), |_| {});
+    start(&mut network, "node-2", &disks[2]);
+    network.run_for(seconds(5), |_| {});
+    for (key, ..) in &disks[2].states {
+        let last = network.started().iter().rfind(|start| start.key == *key);
+        assert_eq!(last.map(|start| start.count), Some(counts[key]));
+    }
+}

@@ -91,7 +91,7 @@ pub(super) struct Peers {
 const TENURES: &str = "#tenures";
 
 /// The time for which a member that has found nobody waits for others before it reads shared files.
-const FIRST_PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Shards by component.
 type Shards = BTreeMap<Arc<str>, Arc<Core>>;
