@@ -63,6 +63,11 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
         self.entries.get(key).map(|entry| &entry.position)
     }
 
+    /// Iterates over all positions with their keys.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &P)> {
+        self.entries.iter().map(|(key, entry)| (key.as_str(), &entry.position))
+    }
+
     /// Sets a position. The receivers must have accepted all data before it.
     pub fn set(&mut self, key: &str, position: P) {
         let entry = Entry { position, needed_s: now_s() };

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::ownership::Sharing;
+use crate::ownership::{Keeper, Sharing};
 use crate::positions::Saved;
 use crate::{ConsumeError, Context, Fanout, Health, finished};
 use alloy_formats::telemetry::{LogBatch, Page};
@@ -44,6 +44,8 @@ pub struct Readers<P> {
     saved: Saved<P>,
     kept: Vec<String>,
     save_at: Instant,
+    /// The keeper that is told of refusals, and their number when it was told last.
+    refusals: Option<(Keeper, u64)>,
 }
 
 struct Running {
@@ -125,12 +127,28 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
             saved,
             kept: Vec::new(),
             save_at: Instant::now() + SAVE_EVERY,
+            refusals: None,
         }
     }
 
     /// Returns the position that was saved under this key.
     pub fn position(&self, saved: &str) -> Option<&P> {
         self.saved.get(saved)
+    }
+
+    /// Iterates over all saved positions with their keys.
+    pub fn positions(&self) -> impl Iterator<Item = (&str, &P)> {
+        self.saved.iter()
+    }
+
+    /// Returns the sources that cannot be read at the moment.
+    pub fn unreadable(&self) -> Vec<u64> {
+        self.troubles.keys().copied().collect()
+    }
+
+    /// Tells the keeper when the receivers refuse lines, so that other members can take over the sources.
+    pub fn report_refusals_to(&mut self, keeper: Keeper) {
+        self.refusals = Some((keeper, self.figures.refused.load(Relaxed)));
     }
 
     /// Sets whose positions are kept although nothing reads these sources now.
@@ -179,6 +197,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
             let (key, event) = tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(self.save_at) => {
+                    self.report_refusals();
                     self.save().await;
                     continue;
                 }
@@ -213,6 +232,15 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         if let Event::Ended(_) = event {
             self.running.remove(&key);
             self.figures.running.store(self.running.len() as u64, Relaxed);
+        }
+    }
+
+    fn report_refusals(&mut self) {
+        let refused = self.figures.refused.load(Relaxed);
+        if let Some((keeper, reported)) = &mut self.refusals
+            && std::mem::replace(reported, refused) != refused
+        {
+            keeper.report_refusal();
         }
     }
 

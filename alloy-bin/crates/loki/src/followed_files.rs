@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -16,30 +17,28 @@ use tokio_util::sync::CancellationToken;
 use crate::tailing::{
     Begin, Bookmark, Bookmarks, Boot, Event, Journal, LegacyPositions, Metrics, Pool, Position, Recovery,
 };
-use alloy_component::ownership::{Inherited, Ownership, Sharing, Turn};
+use alloy_component::ownership::{Inherited, Keeper, Origin, Ownership, Sharing, Turn};
 use alloy_component::{Context, Fanout, Health, LogsReceiver, finished, join, now_ns, now_s};
 use alloy_formats::telemetry::{Collect, LogBatch, Page};
 
 mod arguments;
 mod relabelled;
+mod saving;
 mod targets;
+mod tries;
+mod turns;
 
 use targets::{Named, sources};
 
 pub use arguments::{Arguments, Decompression, FileMatch, FileWatch, NewFiles, OnPositionsFileError};
 
 use relabelled::Relabelled;
+use tries::Tries;
 use turns::Turns;
-
-mod turns;
 
 /// The interval at which changed bookmarks are saved. A power loss costs at most the lines that
 /// were read since the last save.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-
-/// The maximum time for which the last save waits until the receivers have made all lines durable.
-/// If it is not enough, some lines are sent again.
-const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 
 /// The files of a component.
 pub struct FollowedFiles {
@@ -75,7 +74,7 @@ impl FollowedFiles {
     pub async fn run(&self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             let sharing = self.arguments.borrow().sharing;
-            let shard = self.ownership.shard_of_files(&self.base.id, sharing);
+            let shard = self.ownership.shard_of_logs(&self.base.id, sharing, &self.base.storage);
             // This call returns early if the files are to be shared in another way, because the
             // keys then need another shard.
             drive(self.base.clone(), self.arguments.subscribe(), shard, &stop).await;
@@ -102,8 +101,12 @@ async fn drive(
     stop: &CancellationToken,
 ) {
     let first = arguments.borrow_and_update().clone();
-    let mut driver = Driver::new(base, first).await;
-    turns.set_keys(driver.keys());
+    let (folder, boot) = (base.storage.clone(), base.boot.clone());
+    let recovery =
+        finished(tokio::task::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await);
+    turns.restore(&recovery.bookmarks);
+    let mut driver = Driver::new(base, first, recovery, turns.keeper()).await;
+    turns.set_files(&driver.targets);
     let mut save_at = Instant::now() + SAVE_EVERY;
     let mut looked_at = Instant::now();
     loop {
@@ -117,27 +120,32 @@ async fn drive(
                     break;
                 }
                 driver.set_arguments(new).await;
-                turns.set_keys(driver.keys());
+                turns.set_files(&driver.targets);
             }
             () = targets::look_again(&driver.arguments, looked_at) => {
                 looked_at = Instant::now();
                 if driver.look().await {
                     driver.find_relabelled();
-                    turns.set_keys(driver.keys());
+                    turns.set_files(&driver.targets);
                 }
             }
             turn = turns.next() => driver.handle_turn(turn, &turns),
             event = driver.pool.next() => driver.handle_event(event, &turns),
             Some(flushed) = driver.flushing.join_next() => driver.handle_flushed(flushed, &turns),
+            readable = join(&mut driver.tries.task) => driver.handle_tried(readable, &turns),
             result = join(&mut driver.save) => driver.handle_saved(result),
             () = tokio::time::sleep_until(save_at) => {
                 driver.start_save();
                 driver.tell_health();
+                if driver.is_in_cluster {
+                    let lent = turns.report_unreadable(driver.pool.unreadable().collect());
+                    driver.try_files(lent);
+                }
                 save_at = Instant::now() + SAVE_EVERY;
             }
         }
     }
-    driver.stop(&turns).await;
+    driver.stop(turns).await;
 }
 
 struct Driver {
@@ -151,7 +159,10 @@ struct Driver {
     found: Option<u64>,
     /// The paths of the files in the pool, including those that are no longer targets.
     followed: BTreeMap<u64, Arc<str>>,
+    /// True if the positions belong to a cluster. The shard then finds those of files whose labels have changed.
+    is_in_cluster: bool,
     relabelled: Relabelled,
+    tries: Tries,
     bookmarks: Bookmarks,
     /// True if there were bookmarks, but they cannot be read.
     are_bookmarks_lost: bool,
@@ -171,11 +182,9 @@ struct Driver {
 }
 
 impl Driver {
-    async fn new(base: Base, arguments: Arc<Arguments>) -> Self {
-        let (folder, boot) = (base.storage.clone(), base.boot.clone());
-        let opened =
-            finished(tokio::task::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await);
-        let Recovery { bookmarks, lost, journal } = opened;
+    async fn new(base: Base, arguments: Arc<Arguments>, recovery: Recovery, keeper: Option<Keeper>) -> Self {
+        let Recovery { mut bookmarks, lost, journal } = recovery;
+        bookmarks.set_shared(keeper.is_some());
         if let Some(error) = &lost {
             base.metrics.bookmark_errors.fetch_add(1, Relaxed);
             tracing::error!(component_id = %base.id, %error, policy = ?arguments.on_positions_file_error,
@@ -204,7 +213,9 @@ impl Driver {
             arguments,
             fanout,
             followed: BTreeMap::new(),
+            is_in_cluster: keeper.is_some(),
             relabelled: Relabelled::default(),
+            tries: Tries::default(),
             bookmarks,
             are_bookmarks_lost: lost.is_some(),
             save_error: None,
@@ -214,6 +225,9 @@ impl Driver {
             saving: BTreeSet::new(),
             flushing: JoinSet::new(),
         };
+        if let Some(keeper) = keeper {
+            driver.pool.set_keeper(keeper);
+        }
         driver.take_over_positions();
         let known = driver.bookmarks.iter().map(|(key, _)| key);
         for key in known.chain(driver.bookmarks.recovered().map(|noted| noted.key)) {
@@ -224,10 +238,6 @@ impl Driver {
             }
         }
         driver
-    }
-
-    fn keys(&self) -> Vec<(u64, Arc<str>)> {
-        self.targets.iter().map(|(key, target)| (*key, Arc::clone(&target.path))).collect()
     }
 
     async fn set_arguments(&mut self, arguments: Arc<Arguments>) {
@@ -253,41 +263,42 @@ impl Driver {
     fn handle_turn(&mut self, turn: Turn, turns: &impl Turns) {
         let Some(turn) = self.hold_back(turn, turns) else { return };
         match turn {
-            Turn::Start { key, state, .. } => {
-                let Some(Named { source, path }) = self.targets.get(&key).cloned() else {
-                    // The file was removed from the targets after the turn was created.
-                    turns.stopped(key, state);
-                    return;
-                };
-                let inherited = state.as_ref().map(Inherited::decode).unwrap_or_default();
-                let batches = inherited.batches.iter().filter_map(|batch| Position::decode(batch));
-                let mut repeats: Vec<Position> = batches.collect();
-                let custody = inherited.custody.as_deref().and_then(Position::decode);
-                let first = if repeats.is_empty() { custody } else { Some(repeats.remove(0)) };
-                match self.begin(key, &path, first) {
-                    Some(begin) => {
-                        if let (None, Begin::At(position)) = (self.followed.insert(key, path), begin) {
-                            // The position is saved although the file may have no new lines.
-                            self.note(key, position);
-                        }
-                        let from_ns = match begin {
-                            Begin::At(position) => position.last_ns,
-                            Begin::Beginning | Begin::Byte(_) => i64::MIN,
-                            Begin::End => now_ns(),
-                        };
-                        let tenure = turns.begin(key, state.as_ref(), from_ns);
-                        self.pool.start(key, source, begin, repeats, tenure);
-                    }
-                    None => turns.stopped(key, None),
-                }
-            }
+            Turn::Start { key, state, origin } => self.start(key, state, origin, turns),
             Turn::Stop { key } if self.targets.contains_key(&key) => self.pool.stop(key),
             // The file is no longer a target, but the lines that were written until now are still
             // delivered.
             Turn::Stop { key } => self.pool.finish(key),
-            // The owner of a file never asks other members to take it over.
-            Turn::Try { .. } => {}
+            Turn::Try { key } => self.try_files(vec![key]),
         }
+    }
+
+    fn start(&mut self, key: u64, state: Option<Bytes>, origin: Origin, turns: &impl Turns) {
+        let Some(Named { source, path }) = self.targets.get(&key).cloned() else {
+            // The file was removed from the targets after the turn was created.
+            return turns.stopped(key, state);
+        };
+        let inherited = state.as_ref().map(Inherited::decode).unwrap_or_default();
+        let mut repeats: Vec<Position> =
+            inherited.batches.iter().filter_map(|batch| Position::decode(batch)).collect();
+        let custody = inherited.custody.as_deref().and_then(Position::decode);
+        let first = if repeats.is_empty() { custody } else { Some(repeats.remove(0)) };
+        if !inherited.batches.is_empty() && origin != Origin::Replica {
+            // The previous owner still has its log, so lines that cannot be repeated need not be read again.
+            repeats.extend(custody.map(|custody| Position { intent: None, ..custody }));
+        }
+        let Some(begin) = self.begin(key, &path, first) else { return turns.stopped(key, None) };
+        if let (None, Begin::At(position)) = (self.followed.insert(key, path), begin) {
+            // The position is saved although the file may have no new lines.
+            self.note(key, position);
+        }
+        let from_ns = match begin {
+            Begin::At(position) => position.last_ns,
+            Begin::Beginning | Begin::Byte(_) => i64::MIN,
+            Begin::End => now_ns(),
+        };
+        let tenure = turns.begin(key, state.as_ref(), from_ns);
+        self.pool.start(key, source, begin, repeats, tenure.as_ref().map(|tenure| tenure.id));
+        self.pool.set_earlier_labels(key, tenure.map(|tenure| tenure.earlier_labels).unwrap_or_default());
     }
 
     /// Returns the place where reading a file begins, or `None` if the file is not to be read. The
@@ -352,92 +363,20 @@ impl Driver {
         }
     }
 
-    /// Saves the changed positions once they are durable. There is only one save at a time: a slow
-    /// disk makes saves less frequent.
-    fn start_save(&mut self) {
-        if self.save.is_some() {
-            return;
-        }
-        if let Some(snapshot) = self.bookmarks.poll_save_following(self.followed.keys().copied(), now_s()) {
-            self.saving.append(&mut self.left);
-            let (fanout, folder) = (self.fanout.clone(), self.base.storage.clone());
-            self.save = Some(tokio::spawn(async move {
-                // IMPORTANT: after a power loss, the saved positions must not be ahead of the
-                // receivers' logs.
-                fanout.durable().await;
-                finished(tokio::task::spawn_blocking(move || snapshot.save(&folder)).await)
-            }));
-        }
-    }
-
-    fn handle_saved(&mut self, result: io::Result<()>) {
-        self.save = None;
-        match result {
-            Ok(()) => {
-                self.save_error = None;
-                let (followed, left) = (&self.followed, &self.left);
-                let is_saved = |key: &u64| !followed.contains_key(key) && !left.contains(key);
-                let saved = std::mem::take(&mut self.saving).into_iter().filter(is_saved);
-                if let Some(journal) = &self.journal {
-                    journal.release(saved);
-                }
-            }
-            Err(error) => {
-                self.bookmarks.handle_failed_save();
-                // The error is logged only once; the health of the component continues to show it.
-                if self.base.metrics.bookmark_errors.fetch_add(1, Relaxed) == 0 {
-                    tracing::error!(component_id = %self.base.id, %error, "cannot save positions, trying again");
-                }
-                self.save_error = Some(error.to_string());
-            }
-        }
-        self.tell_health();
-    }
-
-    fn tell_health(&self) {
-        let Base { health, metrics, .. } = &self.base;
-        let waiting = metrics.files_waiting.load(Relaxed);
-        match &self.save_error {
-            Some(error) => health.unhealthy(format!("cannot save positions: {error}")),
-            None if waiting > 0 => {
-                health.unhealthy(format!("{waiting} files are not read on, the receivers have no room"));
-            }
-            None => health.ok(),
-        }
-    }
-
     /// Finishes the work in progress and saves the positions.
-    async fn stop(mut self, turns: &impl Turns) {
+    async fn stop(mut self, turns: impl Turns) {
         // Targets that still wait are not started any more.
         self.relabelled = Relabelled::default();
         self.pool.stop_all();
         while !self.pool.is_empty() {
             let event = self.pool.next().await;
-            self.handle_event(event, turns);
+            self.handle_event(event, &turns);
         }
         while let Some(flushed) = self.flushing.join_next().await {
             let (key, position) = finished(flushed);
             turns.stopped_for_good(key, position.map(|position| position.encode()));
         }
-        let last_save = async {
-            if self.save.is_some() {
-                let result = join(&mut self.save).await;
-                self.handle_saved(result);
-            }
-            self.start_save();
-            if self.save.is_some() {
-                let result = join(&mut self.save).await;
-                self.handle_saved(result);
-            }
-        };
-        if tokio::time::timeout(LAST_SAVE_MAX, last_save).await.is_err() {
-            // The save would wait for the receivers forever, and could overwrite the positions of
-            // the component's next instance.
-            if let Some(save) = self.save.take() {
-                save.abort();
-            }
-            tracing::warn!(component_id = %self.base.id, "positions are not saved, some lines may be sent again");
-        }
+        tokio::join!(self.save_last(), turns.close());
     }
 }
 

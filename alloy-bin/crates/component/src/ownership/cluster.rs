@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use alloy_cluster::{
     Cluster, ClusterConfig, ClusterEvent, Driver, LINK_MAGIC, LinkListen, Member, Node, Rendezvous, Solo,
@@ -92,6 +92,7 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
     let peers = Peers {
         cluster: cluster.clone(),
         hint,
+        started: Instant::now(),
         wanted: flags.wait_for_size,
         patience: if flags.wait_timeout.is_zero() { Duration::MAX } else { flags.wait_timeout },
     };

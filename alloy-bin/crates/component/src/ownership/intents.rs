@@ -1,14 +1,8 @@
 //! Shared files: the batches in transit that a successor has to know, and the records in this node's log whose lines
 //! another node sends now. No I/O.
 //!
-//! A *tenure* is one period during which one node owns one file. The handover replicates its state to the successor:
-//!
-//! ```text
-//! | 2 | settled (u8) | n (u8) | tenure (u64) | from (i64) ... | time of the last line in custody (i64) |
-//! | position after custody (u8 + bytes) | n (u16) | time of the first line (i64) | batch (u8 + bytes) ...
-//! ```
-//! The batches may be in transit, oldest first; all lines before the first of them are delivered. `from` is the time
-//! after which lines belong to that tenure or a later one. It never decreases from one tenure to the next.
+//! A *tenure* is one period during which one node owns one file. The handover replicates its [state](state) to the
+//! successor.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,7 +10,14 @@ use std::time::{Duration, Instant};
 use alloy_cluster::{Handover, Version};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use alloy_formats::telemetry::Origin as Lines;
+use acting::{Acting, Batch};
+use alloy_formats::telemetry::{Labels, Origin as Lines};
+use state::{Tenure, put_tenures, take_tenures};
+
+pub(super) use state::{Lineage, Progress, State, StateRef};
+
+mod acting;
+mod state;
 
 /// The most batches of a key that are announced at once. They take 20 KiB, a third of the largest state. Further
 /// batches are announced when these are delivered.
@@ -30,20 +31,10 @@ const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
 const ORPHAN_PATIENCE: Duration = Duration::from_secs(30);
 /// The interval between two questions to other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
+/// The time after which other nodes are no longer asked about a key, unless another record waits for the answer.
+const ASKING_MAX: Duration = Duration::from_secs(600);
 /// The most keys whose later tenures are kept because a record waited for them, and the most in one question.
 const TOLD_MAX: usize = 10_000;
-
-/// The first byte of a state: the version of its format.
-const VERSION: u8 = 2;
-
-/// One period of ownership.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Tenure {
-    /// The tenure's number; later tenures have larger numbers.
-    pub(super) id: u64,
-    /// Lines with a later time are delivered in this tenure or a later one.
-    pub(super) from_ns: i64,
-}
 
 /// The place where a new owner continues, as left by the last owner.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -78,44 +69,22 @@ pub(super) struct IntentStats {
 #[derive(Debug, Default)]
 pub(super) struct Intents {
     acting: BTreeMap<u64, Acting>,
+    /// The keys of the files that this node reads, by the keys that these had under earlier labels.
+    relabelled: BTreeMap<u64, u64>,
     /// Later tenures of keys, as reported by the nodes that read these files.
     told: BTreeMap<u64, Vec<Tenure>>,
     /// Keys that other nodes are asked about, and the time of the first question.
     wanted: BTreeMap<u64, Instant>,
     ask_at: Option<Instant>,
+    /// True if this node saves the states. Without a successor, a batch is then sent only when its state is saved.
+    pub(super) are_states_saved: bool,
+    /// The time at which the component has ended, and has saved the states for the last time.
+    pub(super) closed_at: Option<Instant>,
+    /// The last time at which no member could answer for any record: the cluster was starting, or out of reach.
+    pub(super) unanswerable_at: Option<Instant>,
+    /// The number of other members when this node last heard one.
+    pub(super) other_members: usize,
     pub(super) stats: IntentStats,
-}
-
-/// A file that this node reads.
-#[derive(Debug)]
-struct Acting {
-    /// The tenures, oldest first; the last is the current one.
-    tenures: Vec<Tenure>,
-    custody: Option<Bytes>,
-    custody_ns: i64,
-    /// Announced batches by sequence number. Numbers are missing only where nothing is left to deliver.
-    batches: BTreeMap<u64, Batch>,
-    /// All lines up to this time are delivered.
-    delivered_ns: i64,
-    /// The time of the last inherited batch's first line, until that batch is in custody here.
-    repeats_to: Option<i64>,
-    endpoints: BTreeMap<usize, Endpoint>,
-}
-
-#[derive(Debug)]
-struct Batch {
-    base_ns: i64,
-    bytes: Bytes,
-    /// The first version of the state that contains the batch.
-    since: Option<Version>,
-}
-
-#[derive(Debug, Default)]
-struct Endpoint {
-    /// The number of records in the endpoint's log that are not delivered.
-    outstanding: u64,
-    /// All batches before the one with this time are delivered.
-    reached_ns: Option<i64>,
 }
 
 impl Inherited {
@@ -133,10 +102,19 @@ impl Inherited {
 }
 
 impl Intents {
-    /// Begins a tenure: this node reads the file from this state, or without a state, the lines later than `from_ns`.
-    /// Returns the tenure's number. The caller has to replicate the new state now.
-    pub(super) fn begin(&mut self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> u64 {
+    /// Begins a tenure of the lineage's key: this node reads the file from this state, or without a state, the lines
+    /// later than `from_ns`. Returns the tenure's number. The caller has to replicate the new state now.
+    pub(super) fn begin(
+        &mut self,
+        mut lineage: Lineage,
+        state: Option<&Bytes>,
+        from_ns: i64,
+        now_ns: i64,
+    ) -> u64 {
         let state = state.and_then(|state| State::decode(state.clone())).unwrap_or_default();
+        let key = lineage.key;
+        lineage.inherit(&state);
+        self.relabelled.extend(lineage.former_keys.iter().map(|former| (*former, key)));
         let first_ns = state.batches.first().map(|(base_ns, _)| *base_ns);
         let last = state.tenures.last().map_or(Tenure { id: 0, from_ns: i64::MIN }, |last| *last);
         let known_ns = first_ns.map_or(state.custody_ns.max(from_ns), |first_ns| first_ns - 1);
@@ -157,6 +135,8 @@ impl Intents {
             delivered_ns: i64::MIN,
             repeats_to,
             endpoints: BTreeMap::new(),
+            lineage,
+            saved: Version::default(),
         };
         self.acting.insert(key, acting);
         id
@@ -186,7 +166,31 @@ impl Intents {
     /// Ends a tenure. Returns the state for the next owner, who now also owns the lines left in this node's log.
     pub(super) fn end(&mut self, key: u64) -> Option<Bytes> {
         let acting = self.acting.remove(&key)?;
+        for former in &acting.lineage.former_keys {
+            if self.relabelled.get(former) == Some(&key) {
+                self.relabelled.remove(former);
+            }
+        }
         Some(acting.encode())
+    }
+
+    /// Returns the labels of inherited batches that differ from the file's present ones, each with the time of its last
+    /// batch.
+    pub(super) fn earlier_labels(&self, key: u64) -> Vec<(i64, Labels)> {
+        let labels = self.acting.get(&key).into_iter().flat_map(|acting| &acting.lineage.labels);
+        labels.filter(|(until_ns, _)| *until_ns < i64::MAX).cloned().collect()
+    }
+
+    /// Returns true if the record belongs to a tenure that is in progress here.
+    pub(super) fn is_current(&self, lines: &Lines) -> bool {
+        self.acting.get(&lines.key).is_some_and(|acting| acting.id() == lines.tenure)
+    }
+
+    /// Notes that this version of a key's state is in this node's file.
+    pub(super) fn handle_saved(&mut self, key: u64, version: Version) {
+        if let Some(acting) = self.acting.get_mut(&key) {
+            acting.saved = version;
+        }
     }
 
     /// Returns the state of a file that this node reads.
@@ -239,7 +243,7 @@ impl Intents {
             }
             return is_new;
         }
-        if self.later(lines).is_none() {
+        if self.read_again_from(lines).is_none() {
             self.want(now, lines.key);
         }
         false
@@ -253,11 +257,21 @@ impl Intents {
         lines: &Lines,
         waited: Option<Duration>,
     ) -> Verdict {
+        let are_states_saved = self.are_states_saved;
+        let may_restart = self.closed_at.is_some_and(|at| now < at + ORPHAN_PATIENCE);
         if let Some(acting) = self.current(lines) {
             let batch = acting.batches.get(&lines.sequence).filter(|batch| batch.base_ns == lines.base_ns);
+            if may_restart {
+                // The next start reads all batches that are not in the saved state with new times.
+                let is_saved = batch.and_then(|batch| batch.since).is_some_and(|since| since <= acting.saved);
+                return if is_saved { Verdict::Send } else { Verdict::Wait };
+            }
             let is_stuck = batch.is_none() && acting.batches.len() >= BATCHES_MAX;
             let is_known = match batch.and_then(|batch| batch.since) {
-                Some(version) => handover.is_replicated(lines.key, version).unwrap_or(true),
+                Some(version) => {
+                    let is_saved = !are_states_saved || acting.saved >= version;
+                    handover.is_replicated(lines.key, version).unwrap_or(is_saved)
+                }
                 // Without a successor, there is no node to inform.
                 None => handover.is_replicated(lines.key, Version::default()).is_none(),
             };
@@ -270,9 +284,9 @@ impl Intents {
                 _ => Verdict::Wait,
             };
         }
-        if let Some(later) = self.later(lines) {
+        if let Some(from_ns) = self.read_again_from(lines) {
             self.wanted.remove(&lines.key);
-            return if lines.base_ns > later.from_ns {
+            return if lines.base_ns > from_ns {
                 self.stats.dropped += 1;
                 Verdict::Drop
             } else {
@@ -280,6 +294,7 @@ impl Intents {
             };
         }
         let since = self.want(now, lines.key);
+        let since = self.unanswerable_at.map_or(since, |at| at.max(since));
         if now.saturating_duration_since(since) < ORPHAN_PATIENCE {
             return Verdict::Wait;
         }
@@ -299,6 +314,7 @@ impl Intents {
             return None;
         }
         self.ask_at = Some(now + ASK_INTERVAL);
+        self.wanted.retain(|_, since| now.saturating_duration_since(*since) < ASKING_MAX);
         let mut message = BytesMut::new();
         message.put_u8(0);
         self.wanted.keys().take(TOLD_MAX).for_each(|key| message.put_u64_le(*key));
@@ -315,10 +331,9 @@ impl Intents {
                 let mut answer = BytesMut::new();
                 answer.put_u8(1);
                 while let Ok(key) = message.try_get_u64_le() {
-                    let acting = self.acting.get(&key).filter(|acting| acting.repeats_to.is_none());
-                    if let Some(acting) = acting {
+                    if let Some(tenures) = self.settled_tenures(key) {
                         answer.put_u64_le(key);
-                        put_tenures(&mut answer, &acting.tenures);
+                        put_tenures(&mut answer, tenures);
                     }
                 }
                 (answer.len() > 1).then(|| answer.freeze())
@@ -347,12 +362,24 @@ impl Intents {
         self.acting.get_mut(&lines.key).filter(|acting| acting.id() == lines.tenure)
     }
 
-    /// Returns the first known tenure after the record's own.
-    fn later(&self, lines: &Lines) -> Option<Tenure> {
-        let here = self.acting.get(&lines.key).filter(|acting| acting.repeats_to.is_none());
-        let told = self.told.get(&lines.key);
-        let known = here.map(|acting| &acting.tenures).into_iter().chain(told).flatten();
-        known.filter(|tenure| tenure.id > lines.tenure).min_by_key(|tenure| tenure.id).copied()
+    /// Returns the tenures of a file that this node reads under this key or a later one, once it has repeated the
+    /// inherited batches.
+    fn settled_tenures(&self, key: u64) -> Option<&[Tenure]> {
+        let acting = self.acting.get(&key).or_else(|| self.acting.get(self.relabelled.get(&key)?))?;
+        acting.repeats_to.is_none().then_some(&acting.tenures)
+    }
+
+    /// Returns the time after which the lines of the record's tenure are read again, if a later tenure is known.
+    fn read_again_from(&self, lines: &Lines) -> Option<i64> {
+        let told = self.told.get(&lines.key).map(Vec::as_slice);
+        let lists = self.settled_tenures(lines.key).into_iter().chain(told);
+        let later = lists.filter_map(|tenures| {
+            let at = tenures.iter().position(|tenure| tenure.id > lines.tenure)?;
+            // A list that skips the record's tenure has continued from an earlier one, and has read all its lines.
+            let is_skipped = at > 0 && tenures[at - 1].id != lines.tenure;
+            Some((tenures[at].id, if is_skipped { i64::MIN } else { tenures[at].from_ns }))
+        });
+        later.min_by_key(|(id, _)| *id).map(|(_, from_ns)| from_ns)
     }
 
     /// Asks other nodes about the key. Returns the time of the first question.
@@ -360,126 +387,6 @@ impl Intents {
         self.ask_at.get_or_insert(now);
         *self.wanted.entry(key).or_insert(now)
     }
-}
-
-impl Acting {
-    fn id(&self) -> u64 {
-        self.tenures.last().map_or(0, |tenure| tenure.id)
-    }
-
-    /// Announces a batch if it is the next one and there is room. Returns true if it was not announced before.
-    fn announce(&mut self, sequence: u64, base_ns: i64, bytes: &Bytes) -> bool {
-        if let Some(batch) = self.batches.get(&sequence) {
-            if batch.base_ns == base_ns {
-                return false;
-            }
-            // The file has changed since the batch was announced. The node that had read the old lines may still have
-            // them in its log.
-            self.batches.split_off(&sequence);
-            self.repeats_to = None;
-            if let Some(tenure) = self.tenures.last_mut() {
-                tenure.from_ns = tenure.from_ns.max(base_ns - 1);
-            }
-        }
-        // A later batch would skip those in between, which are announced when there is room. Some batches never
-        // become a record: nothing is skipped once all lines before are delivered.
-        let is_next = self.batches.last_key_value().is_none_or(|(last, batch)| {
-            *last + 1 == sequence || *last < sequence && batch.base_ns <= self.delivered_ns
-        });
-        let is_new = is_next && self.batches.len() < BATCHES_MAX;
-        if is_new {
-            self.batches.insert(sequence, Batch { base_ns, bytes: bytes.clone(), since: None });
-        }
-        is_new
-    }
-
-    /// Removes batches that all endpoints have. While records wait, the last one stays: the next begins there.
-    fn tidy(&mut self) {
-        let mut waiting = self.endpoints.values().filter(|endpoint| endpoint.outstanding > 0).peekable();
-        let delivered_ns = if waiting.peek().is_some() {
-            waiting.map(|endpoint| endpoint.reached_ns).min().flatten().map(|reached_ns| reached_ns - 1)
-        } else {
-            // Inherited batches that are not in custody yet are still being offered to other endpoints.
-            self.repeats_to.is_none().then_some(self.custody_ns)
-        };
-        let is_waiting = self.endpoints.values().any(|endpoint| endpoint.outstanding > 0);
-        let Some(delivered_ns) = delivered_ns else { return };
-        self.delivered_ns = self.delivered_ns.max(delivered_ns);
-        while let Some(first) = self.batches.first_entry()
-            && first.get().base_ns <= delivered_ns
-        {
-            if is_waiting && self.batches.len() == 1 {
-                break;
-            }
-            self.batches.pop_first();
-        }
-    }
-
-    fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(128 + self.batches.len() * 80);
-        out.put_slice(&[VERSION, u8::from(self.repeats_to.is_none())]);
-        put_tenures(&mut out, &self.tenures);
-        out.put_i64_le(self.custody_ns);
-        put_bytes(&mut out, self.custody.as_ref().unwrap_or(&Bytes::new()));
-        out.put_u16_le(self.batches.len() as u16);
-        for batch in self.batches.values() {
-            out.put_i64_le(batch.base_ns);
-            put_bytes(&mut out, &batch.bytes);
-        }
-        out.freeze()
-    }
-}
-
-/// A decoded state, as nodes send it to each other.
-#[derive(Default)]
-struct State {
-    tenures: Vec<Tenure>,
-    custody: Option<Bytes>,
-    custody_ns: i64,
-    batches: Vec<(i64, Bytes)>,
-}
-
-impl State {
-    fn decode(mut state: Bytes) -> Option<Self> {
-        if state.try_get_u8().ok()? != VERSION {
-            return None;
-        }
-        state.try_get_u8().ok()?;
-        let tenures = take_tenures(&mut state)?;
-        let custody_ns = state.try_get_i64_le().ok()?;
-        let custody = Some(take_bytes(&mut state)?).filter(|custody| !custody.is_empty());
-        let mut batches = Vec::new();
-        for _ in 0..state.try_get_u16_le().ok()? {
-            batches.push((state.try_get_i64_le().ok()?, take_bytes(&mut state)?));
-        }
-        Some(State { tenures, custody, custody_ns, batches })
-    }
-}
-
-fn put_tenures(out: &mut BytesMut, tenures: &[Tenure]) {
-    out.put_u8(tenures.len() as u8);
-    for tenure in tenures {
-        out.put_u64_le(tenure.id);
-        out.put_i64_le(tenure.from_ns);
-    }
-}
-
-fn take_tenures(bytes: &mut impl Buf) -> Option<Vec<Tenure>> {
-    let count = bytes.try_get_u8().ok()?;
-    let one = |_| Some(Tenure { id: bytes.try_get_u64_le().ok()?, from_ns: bytes.try_get_i64_le().ok()? });
-    (0..count).map(one).collect()
-}
-
-fn put_bytes(out: &mut BytesMut, bytes: &Bytes) {
-    // A position has 62 bytes.
-    let bytes = &bytes[..bytes.len().min(usize::from(u8::MAX))];
-    out.put_u8(bytes.len() as u8);
-    out.put_slice(bytes);
-}
-
-fn take_bytes(bytes: &mut Bytes) -> Option<Bytes> {
-    let len = usize::from(bytes.try_get_u8().ok()?);
-    (len <= bytes.len()).then(|| bytes.split_to(len))
 }
 
 #[cfg(test)]

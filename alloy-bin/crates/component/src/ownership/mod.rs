@@ -13,6 +13,7 @@
 //! | `simulation.rs` | which keys would move if members joined or left |
 //! | `intents.rs` | the batches of shared files that are in transit, and their owners: the logic without I/O |
 //! | `tenures.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
+//! | `log_shard.rs` | `LogShard`: the shard of shared logs, whose positions survive a restart of all members and new labels |
 //! | `relay.rs` | passes data to the members that own it |
 //! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
 //! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
@@ -36,6 +37,7 @@ mod intents;
 mod keys;
 mod last_view;
 mod leaving;
+mod log_shard;
 mod readiness;
 mod relay;
 mod service;
@@ -53,6 +55,7 @@ pub use flags::{ClusterFlags, Profile};
 pub use history::Change;
 pub use insight::{Candidate, Explanation, Filter, Owned, Peer, Problem};
 pub use intents::Inherited;
+pub use log_shard::{BegunTenure, LogShard, OwnPositions};
 pub use relay::{REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 pub use service::{Ownership, Sharing};
 pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};

@@ -19,6 +19,7 @@ use super::facts::{FACTS, Questions};
 use super::history::History;
 use super::intents::IntentStats;
 use super::leaving::Leaving;
+use super::log_shard::LOOKUPS;
 use super::relay::{self, RELAY};
 use super::shard::{Core, Shard};
 use alloy_config::{Body, Decode};
@@ -81,6 +82,8 @@ pub(super) struct Peers {
     pub(super) cluster: Cluster,
     /// The members that this node saw before its start.
     pub(super) hint: Hint,
+    /// The time of that start.
+    pub(super) started: Instant,
     /// The number of members that must exist before this node takes its share.
     pub(super) wanted: usize,
     /// The longest time to wait for them.
@@ -396,6 +399,9 @@ impl Ownership {
     fn deliver(&self, message: &Incoming) {
         if let Some(component) = message.channel.strip_suffix(TENURES) {
             return self.deliver_tenures(component, message);
+        }
+        if let Some(component) = message.channel.strip_suffix(LOOKUPS) {
+            return self.deliver_lookup(component, message);
         }
         if let Some(component) = message.channel.strip_suffix(FACTS) {
             return self.deliver_facts(component, message);

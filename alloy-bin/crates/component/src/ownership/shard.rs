@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Cluster, ClusterEvent, Event, Handover, Hint, Lease, NodeName, Version, View};
+use alloy_cluster::{Cluster, ClusterEvent, Event, Handover, Hint, Incoming, Lease, NodeName, Version, View};
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use super::facts::Notes;
 use super::intents::Intents;
@@ -77,6 +77,8 @@ pub(super) struct Core {
     pub(super) labels: OnceLock<Box<LabelsOf>>,
     /// Set if other members share the keys: the cluster, and the members that may have saved states of them.
     pub(super) cluster: OnceLock<(Cluster, Hint)>,
+    /// Set for shared logs: the task that answers lookups.
+    pub(super) lookups: OnceLock<mpsc::Sender<Incoming>>,
     /// Notified when there is a task for the component.
     turn: Notify,
     /// Notified when something has changed that records wait for.
@@ -113,6 +115,7 @@ impl Core {
             notes: Notes::default(),
             labels: OnceLock::new(),
             cluster: OnceLock::new(),
+            lookups: OnceLock::new(),
             turn: Notify::new(),
             changed: Notify::new(),
             work,
@@ -174,7 +177,7 @@ impl Core {
 }
 
 impl Inner {
-    fn next_turn(&mut self) -> Option<Turn> {
+    pub(super) fn next_turn(&mut self) -> Option<Turn> {
         let turn = self.turns.pop_front();
         if self.turns.is_empty() {
             // All keys start at once, and then hardly any for a long time.

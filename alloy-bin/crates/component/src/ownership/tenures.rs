@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use alloy_cluster::{Handover, HandoverOptions, Trust};
 use bytes::Bytes;
 
-use super::intents::{Intents, Verdict};
+use super::intents::{Intents, Lineage, Verdict};
 use super::service::{Ownership, Sharing};
-use super::shard::{Core, Shard};
+use super::shard::{Core, Keeper, Shard};
 use alloy_formats::telemetry::Origin as Lines;
 
 /// The interval between two messages to a successor. A new announcement waits at most this long.
@@ -19,6 +19,9 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(20);
 const COMPONENT_PATIENCE: Duration = Duration::from_secs(30);
 /// The interval at which a waiting record is checked again even without a notification.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest time that a member neither reads nor sends shared logs while it is cut off. The lines stay in their
+/// logs, so this costs only a delay if the other members have died.
+const CUT_OFF_PATIENCE: Duration = Duration::from_secs(60);
 
 impl Ownership {
     /// Does the same as [`Ownership::shard`], for a component whose files other members may have to
@@ -44,9 +47,21 @@ impl Shard {
     /// Begins a tenure of a key with the state of its turn, or without a state, with lines later
     /// than `from_ns`. Returns the tenure's id, or `None` if the file is not shared.
     pub fn begin_tenure(&self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> Option<u64> {
+        self.begin_lineage(Lineage::new(key, key, None), state, from_ns, now_ns)
+    }
+
+    /// Does the same as [`Shard::begin_tenure`] for the key of a lineage.
+    pub(super) fn begin_lineage(
+        &self,
+        lineage: Lineage,
+        state: Option<&Bytes>,
+        from_ns: i64,
+        now_ns: i64,
+    ) -> Option<u64> {
+        let key = lineage.key;
         (self.core.sharing == Sharing::Clustered).then(|| {
             self.core.change_both(|handover, intents, now| {
-                let tenure = intents.begin(key, state, from_ns, now_ns);
+                let tenure = intents.begin(lineage, state, from_ns, now_ns);
                 put(handover, intents, now, key);
                 tenure
             })
@@ -85,6 +100,28 @@ impl Shard {
             let state = intents.end(key).or(position);
             handover.handle_stopped(now, key, state);
         });
+    }
+}
+
+impl Keeper {
+    /// Returns true if this node may read a shared log and send its lines at this moment. It may not after a stall, and
+    /// while it is cut off: another member may read the same lines and give them other times.
+    pub fn may_read(&self, key: u64) -> bool {
+        self.may_act(key) && !self.waits_for_contact()
+    }
+
+    /// Returns true if this node has recently lost the contact with several members at once. A single member that is
+    /// silent has more likely died.
+    pub(super) fn waits_for_contact(&self) -> bool {
+        let is_recent = self.cut_off_since().is_some_and(|since| since.elapsed() < CUT_OFF_PATIENCE);
+        is_recent && self.core.lock().intents.other_members > 1
+    }
+
+    /// Notes the number of other members in the view, unless this node is cut off.
+    pub(super) fn note_other_members(&self, count: usize) {
+        if self.cut_off_since().is_none() {
+            self.core.lock().intents.other_members = count;
+        }
     }
 }
 
@@ -179,8 +216,18 @@ impl Tenures {
         if core.sharing == Sharing::Alone {
             return Some(true);
         }
+        // A component that has ended does not claim its keys again, so its records must not wait for that.
+        let is_current = !core.is_gone.load(Ordering::Relaxed) && core.lock().intents.is_current(lines);
+        let keeper = Keeper { core: core.clone() };
+        let is_cut_off = keeper.waits_for_contact();
+        if is_current && (is_cut_off || !keeper.may_act(lines.key)) {
+            return None;
+        }
         let first = waited.map(|_| self.endpoint);
         let verdict = core.look(|handover, intents, now| {
+            if is_cut_off || handover.awaited().next().is_some() {
+                intents.unanswerable_at = Some(now);
+            }
             wait_for(handover, intents, now, lines, first);
             intents.verdict(handover, now, lines, waited)
         });

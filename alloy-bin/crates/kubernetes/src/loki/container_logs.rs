@@ -1,11 +1,14 @@
 //! Reads the logs of containers through the Kubernetes API. Each line is read once, and the containers are shared
 //! among the cluster's members.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::follow::Follower;
@@ -15,9 +18,9 @@ use self::targets::{Container, containers};
 use super::reach::reach;
 use crate::kubernetes::{Access, Api};
 use alloy_component::Target;
-use alloy_component::ownership::{Inherited, Shard, Sharing, Turn};
+use alloy_component::ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_component::readers::{Event, Figures, Names, Readers};
-use alloy_component::{Context, Fanout, LogsReceiver, now_ns};
+use alloy_component::{Context, Fanout, LogsReceiver, finished};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
 
@@ -28,6 +31,8 @@ mod targets;
 
 /// The number of containers whose logs may be opened at the same time.
 const BEGINS: usize = 16;
+/// The interval at which the shard is told which logs cannot be read.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The containers, and the receivers of their lines.
 #[derive(Clone)]
@@ -106,13 +111,17 @@ struct Driver {
     component: Arc<str>,
     arguments: Arc<Arguments>,
     api: Arc<Api>,
-    shard: Shard,
+    shard: LogShard,
     fanout: Fanout<LogBatch>,
     containers: BTreeMap<u64, Container>,
     /// The labels for the lines that are read from now on, by the containers whose logs are being read.
     labels: HashMap<u64, watch::Sender<Labels>>,
     readers: Readers<Position>,
     begins: Arc<Semaphore>,
+    /// Tests whether this member can read a log: one that its owner cannot read, or one that another member reads for
+    /// this one.
+    tries: JoinSet<(u64, bool)>,
+    trying: HashSet<u64>,
 }
 
 impl Driver {
@@ -120,9 +129,13 @@ impl Driver {
         let ContainerLogs { context, figures, .. } = component;
         let (sources, sharing) = ("container logs", arguments.sharing);
         let fanout = Fanout::new(arguments.forward_to.clone());
+        let mut shard = context.ownership.shard_of_logs(&context.id, sharing, &context.storage);
+        let mut readers = Readers::new(context, sources, sharing, fanout.clone(), figures.clone());
+        shard.restore(|| own_positions(&readers));
+        readers.report_refusals_to(shard.shard().keeper());
         Driver {
-            shard: context.ownership.shard_of_files(&context.id, sharing),
-            readers: Readers::new(context, sources, sharing, fanout.clone(), figures.clone()),
+            shard,
+            readers,
             fanout,
             containers: containers(&arguments, &context.id),
             component: context.id.clone(),
@@ -130,11 +143,14 @@ impl Driver {
             api,
             labels: HashMap::new(),
             begins: Arc::new(Semaphore::new(BEGINS)),
+            tries: JoinSet::new(),
+            trying: HashSet::new(),
         }
     }
 
     async fn run(mut self, arguments: &mut watch::Receiver<Arc<Arguments>>, stop: &CancellationToken) {
         self.set_keys();
+        let mut report_at = Instant::now() + REPORT_INTERVAL;
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -151,23 +167,36 @@ impl Driver {
                     self.arguments = new;
                 }
                 turn = self.shard.next() => self.handle_turn(turn),
+                () = tokio::time::sleep_until(report_at), if self.shard.shares_positions() => {
+                    report_at = Instant::now() + REPORT_INTERVAL;
+                    let lent = self.shard.report_unreadable(self.readers.unreadable());
+                    lent.into_iter().for_each(|key| self.try_container(key));
+                }
+                Some(tried) = self.tries.join_next() => {
+                    let (key, can_read) = finished(tried);
+                    self.trying.remove(&key);
+                    if can_read {
+                        self.shard.shard().can(key);
+                    }
+                }
                 (key, event) = self.readers.next() => {
-                    note_custody(&self.shard, key, &event);
+                    note_custody(self.shard.shard(), key, &event);
                     if let Event::Ended(position) = event {
                         self.labels.remove(&key);
-                        self.shard.end_tenure(key, position.map(|position| position.encode(0)));
+                        self.shard.shard().end_tenure(key, position.map(|position| position.encode(0)));
                     }
                 }
             }
         }
         let Driver { readers, shard, .. } = self;
         let handle = |key, event| {
-            note_custody(&shard, key, &event);
+            note_custody(shard.shard(), key, &event);
             if let Event::Ended(position) = event {
-                shard.stopped_for_good(key, position.map(|position: Position| position.encode(0)));
+                shard.shard().stopped_for_good(key, position.map(|position: Position| position.encode(0)));
             }
         };
         readers.finish(handle).await;
+        shard.close().await;
     }
 
     fn set_containers(&mut self, arguments: &Arguments) {
@@ -190,18 +219,28 @@ impl Driver {
             Turn::Start { key, state, .. } => self.start(key, state.as_ref()),
             Turn::Stop { key } => {
                 if !self.readers.stop(key) {
-                    self.shard.end_tenure(key, None);
+                    self.shard.shard().end_tenure(key, None);
                 }
             }
-            // This source never asks other members to try a container, so there is nothing to do.
-            Turn::Try { .. } => {}
+            Turn::Try { key } => self.try_container(key),
         }
+    }
+
+    fn try_container(&mut self, key: u64) {
+        let Some(container) = self.containers.get(&key).filter(|_| self.trying.insert(key)).cloned() else {
+            return;
+        };
+        let (api, begins) = (self.api.clone(), self.begins.clone());
+        self.tries.spawn(async move {
+            let _turn = begins.acquire().await;
+            (key, follow::can_read(&api, &container).await)
+        });
     }
 
     fn start(&mut self, key: u64, state: Option<&Bytes>) {
         let Some(container) = self.containers.get(&key).cloned() else {
             // The container was removed from the targets after the turn was created.
-            self.shard.end_tenure(key, state.cloned());
+            self.shard.shard().end_tenure(key, state.cloned());
             return;
         };
         let inherited = state.map(Inherited::decode).unwrap_or_default();
@@ -215,7 +254,11 @@ impl Driver {
         let position = first.or_else(saved).or_else(beginning);
         let from_ns =
             position.filter(|position| position.nth > 0).map_or(i64::MIN, |position| position.max_ns);
-        let tenure = self.shard.begin_tenure(key, state, from_ns, now_ns());
+        let tenure = self.shard.begin_tenure(key, state, from_ns).map(|tenure| tenure.id);
+        if let (None, Some(position)) = (first, position) {
+            // The next owner begins here too, even if no line comes until then.
+            note_custody(self.shard.shard(), key, &Event::Progress(position));
+        }
         let (labels, mine) = watch::channel(container.labels.clone());
         self.labels.insert(key, labels);
         self.readers.start(key, names, |reader| {
@@ -234,6 +277,17 @@ impl Driver {
             follower.run()
         });
     }
+}
+
+/// Returns the saved positions as positions for the cluster.
+fn own_positions(readers: &Readers<Position>) -> OwnPositions {
+    let mut own = OwnPositions::default();
+    for (key, position) in readers.positions() {
+        if let Ok(key) = u64::from_str_radix(key, 16) {
+            own.add(key, &position.encode(0), position.max_ns);
+        }
+    }
+    own
 }
 
 /// Tells the other members of the cluster which lines the receivers have.

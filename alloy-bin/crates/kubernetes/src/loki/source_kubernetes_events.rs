@@ -127,8 +127,10 @@ impl Driver {
         let names = arguments.namespaces.iter().cloned();
         let all = arguments.namespaces.is_empty().then(String::new);
         let key = |name: &String| twox_hash::XxHash64::oneshot(0, name.as_bytes());
+        let shard = context.ownership.shard(&context.id, arguments.sharing);
+        readers.report_refusals_to(shard.keeper());
         Driver {
-            shard: context.ownership.shard(&context.id, arguments.sharing),
+            shard,
             namespaces: names.chain(all).map(|name| (key(&name), name)).collect(),
             arguments,
             api,

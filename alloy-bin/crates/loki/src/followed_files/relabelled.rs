@@ -1,6 +1,6 @@
 //! Files whose labels have changed. Such a file has a new target, but it is still the same file: the new target waits
 //! until the reader of the old one has read the rest, and continues at its position. Otherwise both would send the lines
-//! that are written meanwhile.
+//! that are written meanwhile. In a cluster, the shard does this for all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,6 +58,9 @@ impl Driver {
 
     /// Finds the files whose targets have gone. Called when the targets have changed.
     pub(super) fn find_relabelled(&mut self) {
+        if self.is_in_cluster {
+            return;
+        }
         self.relabelled.files.retain(|_, file| !file.old.is_empty());
         for (key, path) in self.followed.iter().filter(|(key, _)| !self.targets.contains_key(key)) {
             self.relabelled.files.entry(path.clone()).or_default().old.insert(*key);

@@ -15,12 +15,14 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::tailing::{Encoding, Limits};
 use alloy_component::Target;
-use alloy_component::ownership::{Origin, Sharing};
+use alloy_component::ownership::BegunTenure;
 use alloy_component::{ConsumeError, Consumer};
+use table::Table;
 
 mod arguments;
 mod crashes;
 mod relabelled;
+mod table;
 mod targets;
 
 /// The maximum time to wait for an event. Time is paused, so a long wait costs nothing.
@@ -136,79 +138,6 @@ impl Receiver {
             let times: Vec<i64> = taken.iter().filter(|entry| entry.0 == path).map(|entry| entry.1).collect();
             assert!(times.is_sorted_by(|a, b| a < b), "{path}: {times:?}");
         }
-    }
-}
-
-/// A cluster with one member. The test can also create turns itself, and see the reports of the
-/// component.
-#[derive(Clone, Default)]
-struct Table(Arc<Seats>);
-
-#[derive(Default)]
-struct Seats {
-    turns: Mutex<VecDeque<Turn>>,
-    keys: Mutex<BTreeSet<u64>>,
-    states: Mutex<BTreeMap<u64, Bytes>>,
-    stopped: Mutex<BTreeSet<u64>>,
-    changed: Notify,
-}
-
-impl Table {
-    fn give(&self, turn: Turn) {
-        self.0.turns.lock().unwrap().push_back(turn);
-        self.0.changed.notify_waiters();
-        self.0.changed.notify_one();
-    }
-
-    async fn wait_for_stopped(&self, key: u64) {
-        let wait = async {
-            while !self.0.stopped.lock().unwrap().contains(&key) {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, wait).await.expect("it stops");
-    }
-}
-
-impl Turns for Table {
-    fn set_keys(&self, keys: Vec<(u64, Arc<str>)>) {
-        let new: BTreeSet<u64> = keys.into_iter().map(|(key, _)| key).collect();
-        let old = std::mem::replace(&mut *self.0.keys.lock().unwrap(), new.clone());
-        for key in new.difference(&old) {
-            self.give(Turn::Start { key: *key, state: None, origin: Origin::Fresh });
-        }
-        for key in old.difference(&new) {
-            self.give(Turn::Stop { key: *key });
-        }
-    }
-
-    async fn next(&mut self) -> Turn {
-        loop {
-            let changed = self.0.changed.notified();
-            if let Some(turn) = self.0.turns.lock().unwrap().pop_front() {
-                return turn;
-            }
-            changed.await;
-        }
-    }
-
-    fn begin(&self, _key: u64, _state: Option<&Bytes>, _from_ns: i64) -> Option<u64> {
-        None
-    }
-
-    fn stopped_for_good(&self, key: u64, state: Option<Bytes>) {
-        self.stopped(key, state);
-    }
-
-    fn stopped(&self, key: u64, state: Option<Bytes>) {
-        self.0.stopped.lock().unwrap().insert(key);
-        if let Some(state) = state {
-            self.0.states.lock().unwrap().insert(key, state);
-        }
-    }
-
-    fn progress(&self, key: u64, position: Position, _sequence: u64) {
-        self.0.states.lock().unwrap().insert(key, position.encode());
     }
 }
 

@@ -18,17 +18,19 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::disk::{self, Seen};
 use super::ledger::{Claims, Ledger};
-use super::reader::{Done, Outcome, Reader, Shared};
+use super::reader::{Done, EarlierLabels, Outcome, Reader, Shared};
 use super::room::Room;
 use super::tail::{Begin, CLOSE_AFTER, Reading, Tail};
-use super::watches::{Setter, Watch, Watches};
+use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
 use alloy_component::{Fanout, finished, join};
 use alloy_formats::telemetry::{Labels, LogBatch};
+use sweep::Looks;
 
 mod known;
+mod shared;
+mod sweep;
 #[cfg(test)]
 mod tests;
 
@@ -98,6 +100,8 @@ pub struct Pool {
     /// `None` if the system has no more watches, so all files are checked regularly.
     watches: Option<Watches>,
     ledger: Arc<Ledger>,
+    /// The labels of repeated batches, for the few files whose labels have changed since.
+    earlier_labels: BTreeMap<u64, EarlierLabels>,
     /// The settings for reading, which all files share.
     reading: Arc<Reading>,
     /// Files with data to read, first come, first served.
@@ -107,16 +111,6 @@ pub struct Pool {
     sweep_at: Instant,
     events: mpsc::Receiver<Event>,
     stopped: VecDeque<Event>,
-}
-
-/// The results of a sweep.
-type Looks = Vec<Look>;
-
-struct Look {
-    key: u64,
-    seen: io::Result<Seen>,
-    /// The watch that was set on the file before it was checked.
-    watch: Option<Watch>,
 }
 
 /// There may be tens of thousands of quiet files, so a file has few bytes of its own.
@@ -161,8 +155,17 @@ impl Pool {
         let (sender, events) = mpsc::channel(READERS_MAX);
         let is_journal_failure_said = Arc::default();
         let room = Room::for_all_cores();
-        let shared =
-            Shared { id, options, fanout, metrics, journal, is_journal_failure_said, events: sender, room };
+        let shared = Shared {
+            id,
+            options,
+            fanout,
+            metrics,
+            journal,
+            is_journal_failure_said,
+            events: sender,
+            room,
+            keeper: None,
+        };
         Pool {
             reading: Arc::new(shared.options.reading),
             shared: Arc::new(shared),
@@ -170,6 +173,7 @@ impl Pool {
             due: BTreeSet::new(),
             watches: Watches::new().ok(),
             ledger: Arc::default(),
+            earlier_labels: BTreeMap::new(),
             ready: VecDeque::new(),
             readers: JoinSet::new(),
             sweep: None,
@@ -320,6 +324,7 @@ impl Pool {
                 key,
                 shared: Arc::clone(&self.shared),
                 labels: file.labels.clone(),
+                earlier_labels: self.earlier_labels.get(&key).cloned(),
                 tenure: file.tenure,
                 stop: file.stop.insert(CancellationToken::new()).clone(),
                 is_finishing: matches!(file.leaving, Leaving::WhenRead(_)),
@@ -388,71 +393,12 @@ impl Pool {
         }
         let Some(file) = self.files.remove(&key) else { return };
         self.due.remove(&(file.due, key));
+        self.earlier_labels.remove(&key);
         if let (Some(watches), Some(watch)) = (&mut self.watches, file.watch) {
             watches.remove(watch, key);
         }
         if let Some(tail) = file.tail {
             self.stopped.push_back(Event::Stopped { key, position: tail.position() });
-        }
-    }
-
-    fn start_sweep(&mut self) {
-        let now = Instant::now();
-        let PoolOptions { poll_min, poll_max, .. } = self.shared.options;
-        self.sweep_at = now + poll_min;
-        let later = self.due.split_off(&(now, u64::MAX));
-        let setter = self.watches.as_ref().map(Watches::setter);
-        let mut due = Vec::new();
-        for (_, key) in std::mem::replace(&mut self.due, later) {
-            let Some(file) = self.files.get(&key) else { continue };
-            if let Some(tail) = file.tail.as_ref().filter(|_| !file.is_ready) {
-                let is_idle = file.wait >= poll_max && file.watch.is_none();
-                due.push((key, tail.shared_path(), setter.clone().filter(|_| is_idle)));
-            }
-        }
-        if due.is_empty() {
-            return;
-        }
-        let look = move |(key, path, setter): (u64, Arc<Path>, Option<Setter>)| {
-            // IMPORTANT: the watch is set before the look, so that later changes are reported.
-            let watch = setter.and_then(|setter| setter.set(&path));
-            Look { key, seen: disk::look(&path), watch }
-        };
-        self.sweep = Some(tokio::task::spawn_blocking(move || due.into_iter().map(look).collect()));
-    }
-
-    fn handle_sweep(&mut self, looks: Looks) {
-        self.sweep = None;
-        let now = Instant::now();
-        let poll_max = self.shared.options.poll_max;
-        for Look { key, seen, watch } in looks {
-            let file = self.files.get_mut(&key);
-            let is_caught_up = match (file.as_ref().and_then(|file| file.tail.as_ref()), seen) {
-                (Some(tail), Ok(seen)) => tail.is_caught_up(&seen),
-                _ => false,
-            };
-            let mut is_watched = false;
-            if let (Some(watches), Some(watch)) = (&mut self.watches, watch) {
-                is_watched = is_caught_up && watches.add(watch, key);
-                if !is_watched {
-                    watches.remove(watch, key);
-                }
-            }
-            let Some(file) = file else { continue };
-            if !is_caught_up {
-                // This includes a missing path: the open file may have grown, or a rotated one may be found.
-                self.make_ready(key);
-                continue;
-            }
-            file.error = None;
-            file.watch = file.watch.or(watch.filter(|_| is_watched));
-            file.wait = (file.wait * 2).min(poll_max);
-            let wait = if file.watch.is_some() { WATCHED_POLL.max(poll_max) } else { file.wait };
-            self.look_at(key, now + wait);
-            self.close_if_quiet(key, now, poll_max);
-        }
-        if let Some(watches) = &mut self.watches {
-            watches.settled();
         }
     }
 

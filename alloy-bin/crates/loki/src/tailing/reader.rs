@@ -20,6 +20,7 @@ use super::{Journal, Metrics, Noted};
 use alloy_component::Fanout;
 use alloy_component::files::path_to_text;
 use alloy_component::now_ns;
+use alloy_component::ownership::Keeper;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
 
 /// The number of blocks that a reader delivers before it makes room for other files.
@@ -44,13 +45,19 @@ pub(super) struct Shared {
     pub(super) events: mpsc::Sender<Event>,
     /// The memory for blocks that are not accepted yet.
     pub(super) room: Room,
+    /// `None` unless the members of a cluster share the files.
+    pub(super) keeper: Option<Keeper>,
 }
+
+/// The labels of repeated batches, each with the time of the last batch that has them.
+pub(super) type EarlierLabels = Arc<[(i64, Labels)]>;
 
 /// Reads one file for one turn.
 pub(super) struct Reader {
     pub(super) key: u64,
     pub(super) shared: Arc<Shared>,
     pub(super) labels: Labels,
+    pub(super) earlier_labels: Option<EarlierLabels>,
     pub(super) tenure: Option<u64>,
     pub(super) stop: CancellationToken,
     pub(super) is_finishing: bool,
@@ -78,6 +85,11 @@ pub(super) enum Outcome {
     Failed(io::Error),
 }
 
+impl Outcome {
+    /// This member may not read the file now. The pool looks at it again soon, as after new lines.
+    const PAUSED: Outcome = Outcome::CaughtUp { has_read: true };
+}
+
 impl Reader {
     pub(super) async fn read(self, tail: Tail) -> Option<Done> {
         let (key, was_finishing) = (self.key, self.is_finishing);
@@ -91,6 +103,9 @@ impl Reader {
             if self.stop.is_cancelled() {
                 break;
             }
+            if !self.may_read() {
+                return Some((tail, Outcome::PAUSED));
+            }
             let (returned, step, taken) = self.step(tail).await?;
             tail = returned;
             if !matches!(step, Ok(Step::Batch(_))) && tail.poll_beginning() {
@@ -103,6 +118,9 @@ impl Reader {
             };
             has_read = true;
             self.tell(&tail).await;
+            if !self.may_read() {
+                return Some((tail, Outcome::PAUSED));
+            }
             let extent = Extent::from(&chunk);
             if !self.deliver(&tail, chunk, taken).await {
                 return Some((tail, Outcome::More));
@@ -114,6 +132,17 @@ impl Reader {
             tail = self.end(tail).await?;
         }
         Some((tail, Outcome::More))
+    }
+
+    /// Returns false if another member may have taken over the file.
+    fn may_read(&self) -> bool {
+        self.shared.keeper.as_ref().is_none_or(|keeper| keeper.may_read(self.key))
+    }
+
+    /// Returns the labels of the batch with that time.
+    fn labels_at(&self, base_ns: i64) -> &Labels {
+        let mut earlier = self.earlier_labels.as_deref().unwrap_or_default().iter();
+        earlier.find(|(until_ns, _)| base_ns <= *until_ns).map_or(&self.labels, |(_, labels)| labels)
     }
 
     /// Runs one step of the tail once there is room for its block. Returns `None` if the runtime is shutting
@@ -201,10 +230,11 @@ impl Reader {
     /// while the receivers have no room.
     async fn deliver(&self, tail: &Tail, chunk: Chunk, taken: Taken) -> bool {
         let origin = self.origin(tail, &chunk);
-        let batch = LogBatch { origin, ..batch(self.key, &self.labels, chunk) };
+        let batch = LogBatch { origin, ..batch(self.key, self.labels_at(chunk.base_ns), chunk) };
         let said = AtomicBool::new(false);
         let refused = |error: &alloy_component::ConsumeError| {
             self.shared.metrics.refused.fetch_add(1, Relaxed);
+            self.shared.keeper.iter().for_each(Keeper::report_refusal);
             if !said.swap(true, Relaxed) {
                 tracing::warn!(component_id = %self.shared.id, path = %tail.path().display(), %error,
                     "lines wait, the receiver has no room");

@@ -126,13 +126,6 @@ impl Tail {
         }
     }
 
-    /// Sets the batches that follow the first one and have to be repeated unchanged.
-    pub(super) fn repeat(&mut self, batches: Vec<Position>) {
-        if !batches.is_empty() {
-            self.rare.repeats = batches.into();
-        }
-    }
-
     /// Returns the position at which the current batch begins, with its intent.
     pub(super) fn offered(&self) -> Option<Position> {
         self.open.as_ref().map(|open| open.follower.position())
@@ -240,6 +233,7 @@ impl Tail {
         self.begin_repeat();
         if self.open.is_none() {
             self.open_next()?;
+            self.skip_gone_repeats()?;
             self.quiet_since = now;
         }
         Ok(())
@@ -308,33 +302,6 @@ impl Tail {
         }
     }
 
-    /// Prepares the next batch that has to be repeated unchanged, once the one before it is
-    /// accepted.
-    fn begin_repeat(&mut self) {
-        let Some(next) = self.rare.repeats.front().copied() else { return };
-        let Some(open) = self.open.as_mut() else { return };
-        let position = open.follower.position();
-        if position.intent.is_some() {
-            return;
-        }
-        if position.identity.inode != next.identity.inode && self.accepted > 0 {
-            // The previous owner had finished this file.
-            self.claims.leave(position);
-            self.rare.repeats.pop_front();
-            self.open = None;
-            self.rare.waiting.clear();
-            self.begin = Begin::At(next);
-        } else if let Some(intent) = next.intent
-            && open.passes_nuls_to(next.offset)
-        {
-            self.rare.repeats.pop_front();
-            open.follower.handle_intent(intent);
-        } else {
-            // The file has changed, so no batch can be repeated unchanged.
-            self.rare.repeats.clear();
-        }
-    }
-
     /// Returns the last line of a file that is gone from its path. This is the last step before the
     /// tail is dropped.
     ///
@@ -374,5 +341,6 @@ mod earlier;
 mod opening;
 mod rare;
 mod reading;
+mod repeats;
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,7 @@ use super::super::tenures::put;
 use super::*;
 use world::simulate;
 
+mod verdicts;
 mod world;
 
 const NODES: usize = 3;
@@ -163,7 +164,7 @@ fn more_batches_than_are_announced_at_once_leave_none_out() {
     };
     for seed in seeds() {
         let (mut chance, mut intents) = (Chance(seed), Intents::default());
-        let tenure = intents.begin(key, None, 0, 1);
+        let tenure = intents.begin(Lineage::new(key, key, None), None, 0, 1);
         let (mut accepted, mut delivered) = (0, 0);
         while delivered < all {
             if accepted < all && chance.below(3) > 0 {

@@ -342,6 +342,12 @@ impl Follower {
     }
 }
 
+/// Returns true if the API gives this member the pod and the log of a container.
+pub(super) async fn can_read(api: &Api, container: &Container) -> bool {
+    let log = format!("{}/log?container={}&tailLines=0", container.path(), escape(&container.name));
+    api.get::<Pod>(&container.path()).await.is_ok() && api.stream(&log).await.is_ok()
+}
+
 /// Parses a line of the form `2026-01-01T00:00:00.000000001Z the line`.
 fn entry(line: &Bytes) -> Option<LogEntry> {
     let end = memchr::memchr(b' ', line).unwrap_or(line.len());

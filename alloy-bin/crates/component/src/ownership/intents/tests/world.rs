@@ -204,7 +204,12 @@ impl World {
                     let custody = inherited.custody.map(Place::decode);
                     let known = repeats.pop_front().or(custody).or(machine.bookmarks.get(&key).copied());
                     let place = known.unwrap_or(Place { last_ns: i64::MIN, ..Place::default() });
-                    let tenure = life.intents.begin(key, state.as_ref(), place.last_ns, now_ns);
+                    let tenure = life.intents.begin(
+                        Lineage::new(key, key, None),
+                        state.as_ref(),
+                        place.last_ns,
+                        now_ns,
+                    );
                     put(&mut life.handover, &mut life.intents, now, key);
                     let repeats = repeats.into_iter().filter_map(|place| place.offered).collect();
                     let reader = Reader { tenure, sequence: 0, place, repeats, taken: 0, is_stopping: false };

@@ -1,0 +1,117 @@
+//! Tests of single decisions about records, on a node without a successor.
+
+use super::*;
+
+fn lines(key: u64, tenure: u64, sequence: u64, base_ns: i64) -> Lines {
+    Lines { component: "files".into(), key, tenure, sequence, base_ns, batch: base_ns.to_string().into() }
+}
+
+fn lineage(key: u64, job: &str) -> Lineage {
+    Lineage::new(key, 77, Some(Labels::new([("job", job)])))
+}
+
+/// Reads batches with these times into the log of an endpoint that is away.
+fn read(intents: &mut Intents, key: u64, tenure: u64, times: &[i64]) {
+    for (sequence, base_ns) in (0..).zip(times.iter().copied()) {
+        let lines = lines(key, tenure, sequence, base_ns);
+        intents.handle_custody(key, lines.batch.clone(), base_ns - 1, Some((sequence, base_ns)));
+        intents.handle_accepted(0, &lines);
+        intents.handle_custody(key, "end".into(), base_ns, None);
+    }
+}
+
+/// Returns the state of key 1, whose tenure 1 has left batches with these times in its log.
+fn left_with(times: &[i64]) -> Bytes {
+    let mut intents = Intents::default();
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    read(&mut intents, 1, 1, times);
+    intents.end(1).unwrap()
+}
+
+fn verdict(intents: &mut Intents, now: Instant, lines: &Lines) -> Verdict {
+    let handover = Handover::new("me".into(), HandoverOptions::default(), Arc::new(Rendezvous));
+    intents.verdict(&handover, now, lines, Some(Duration::ZERO))
+}
+
+#[test]
+fn the_old_owner_sends_the_lines_of_a_replaced_file_and_drops_those_of_the_new_one() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(1, "a"), Some(&left_with(&[10, 20, 30, 40])), 0, 2);
+    // The file of the first two batches is gone.
+    read(&mut intents, 1, 2, &[30]);
+    assert_eq!(Inherited::decode(&intents.state(1).unwrap()).batches, ["30", "40"]);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Wait, "a batch is not repeated yet");
+    intents.handle_custody(1, "end".into(), 40, None);
+    let verdicts = [10, 20, 30, 40].map(|base_ns| verdict(&mut intents, now, &lines(1, 1, 0, base_ns)));
+    assert_eq!(verdicts, [Verdict::Send, Verdict::Send, Verdict::Drop, Verdict::Drop]);
+}
+
+#[test]
+fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(2, "b"), Some(&left_with(&[10, 20])), 0, 2);
+    read(&mut intents, 2, 2, &[10, 20, 30]);
+    let second = intents.end(2).unwrap();
+    intents.begin(lineage(3, "c"), Some(&second), 0, 3);
+    let job = |job| Labels::new([("job", job)]);
+    assert_eq!(intents.earlier_labels(3), [(20, job("a")), (30, job("b"))]);
+    read(&mut intents, 3, 3, &[10, 20, 30]);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Drop);
+
+    let mut other = Intents::default();
+    let record = lines(2, 2, 2, 30);
+    assert_eq!(verdict(&mut other, now, &record), Verdict::Wait);
+    let answer = intents.handle_message(&other.poll_ask(now).unwrap()).expect("it reads the file");
+    other.handle_message(&answer);
+    assert_eq!(verdict(&mut other, now, &record), Verdict::Drop);
+}
+
+#[test]
+fn records_of_a_tenure_that_has_lost_against_another_are_dropped() {
+    let (mut intents, now) = (Intents::default(), Instant::now());
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    intents.handle_custody(1, "end".into(), 100, None);
+    let state = intents.end(1).unwrap();
+    intents.begin(lineage(1, "a"), Some(&state), 0, 3);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 2, 0, 50)), Verdict::Drop);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 50)), Verdict::Send);
+}
+
+#[test]
+fn without_a_successor_a_batch_is_sent_when_its_state_is_saved() {
+    let (mut intents, now) = (Intents { are_states_saved: true, ..Intents::default() }, Instant::now());
+    intents.begin(lineage(1, "a"), None, 0, 1);
+    read(&mut intents, 1, 1, &[10]);
+    let version = Version { term: 1, sequence: 5 };
+    intents.handle_version(1, version);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Wait);
+    intents.handle_saved(1, version);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Send);
+    // After the last save, no further batch gets into the saved state.
+    intents.closed_at = Some(now);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Send);
+    assert_eq!(verdict(&mut intents, now, &lines(1, 1, 300, 99)), Verdict::Wait);
+    assert_eq!(verdict(&mut intents, now + ORPHAN_PATIENCE, &lines(1, 1, 300, 99)), Verdict::Send);
+}
+
+#[test]
+fn a_record_waits_for_an_answer_while_the_cluster_cannot_give_one() {
+    let (mut intents, now, record) = (Intents::default(), Instant::now(), lines(1, 1, 0, 10));
+    assert_eq!(verdict(&mut intents, now, &record), Verdict::Wait);
+    intents.unanswerable_at = Some(now + ORPHAN_PATIENCE);
+    assert_eq!(verdict(&mut intents, now + ORPHAN_PATIENCE, &record), Verdict::Wait);
+    assert_eq!(verdict(&mut intents, now + 2 * ORPHAN_PATIENCE, &record), Verdict::Send);
+}
+
+/// Members below version 3 of the protocol write these bytes, and ignore what follows them.
+#[test]
+fn a_state_begins_with_the_bytes_of_the_released_format() {
+    let mut released = vec![2, 1, 1];
+    [1_i64, 0, 10].iter().for_each(|number| released.put_i64_le(*number));
+    released.put_slice(b"\x03end\x01\x00");
+    released.put_i64_le(10);
+    released.put_slice(b"\x0210");
+    let state = left_with(&[10]);
+    assert!(state.starts_with(&released), "{state:?}");
+    assert_eq!(Inherited::decode(&released.into()), Inherited::decode(&state));
+}
