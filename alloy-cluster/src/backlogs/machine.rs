@@ -137,7 +137,7 @@ impl Backlogs {
     /// Sets this node's backlog. Until the first call, the members assume the one that it had before its restart.
     pub fn set_own(&mut self, now: Instant, backlog: Backlog) {
         let due = match &self.own {
-            Some(own) if *own == backlog => return,
+            Some(own) if *own == backlog || own.is_empty() && backlog.is_empty() => return,
             Some(own) if own.oldest == backlog.oldest && own.is_empty() == backlog.is_empty() => {
                 now + COUNTS_INTERVAL
             }

@@ -51,6 +51,9 @@ impl World {
         for name in names {
             world.start(name);
         }
+        while !world.network.agrees() {
+            world.step();
+        }
         world.run(5);
         world
     }
