@@ -24,8 +24,6 @@ const SEND_INTERVAL: Duration = Duration::from_millis(500);
 const HAND_OVER_TIME_MIN: Duration = Duration::from_secs(3);
 /// The wait after all members have refused a parcel.
 const REFUSED_WAIT: Duration = Duration::from_millis(500);
-/// The longest wait for an answer to an empty parcel. A member that takes longer may be stalled.
-const PROBE_PATIENCE: Duration = Duration::from_secs(2);
 /// The longest time that a log waits to learn which of its lines of shared files other members read again.
 const CLEARANCE_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -137,15 +135,12 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    fn empty_parcel(&self) -> Parcel {
-        let (from, tenant) = (self.leaving.member.clone(), self.log.tenant().map(Into::into));
-        Parcel { log: self.id, from, tenant, records: Vec::new() }
-    }
-
     /// Returns the next records with their positions. None are left if the result is empty.
     async fn next_parcel(&mut self) -> (Vec<Position>, Parcel) {
         let custody = &self.log.custody;
-        let (mut positions, mut parcel, mut bytes) = (Vec::new(), self.empty_parcel(), 0);
+        let (from, tenant) = (self.leaving.member.clone(), self.log.tenant().map(Into::into));
+        let mut parcel = Parcel { log: self.id, from, tenant, records: Vec::new() };
+        let (mut positions, mut bytes) = (Vec::new(), 0);
         while let Some(record) = self.next_record().await {
             let is_full =
                 bytes + record.payload.len() > PARCEL_BYTES || !custody.is_in_window(record.position);
@@ -216,7 +211,7 @@ impl<'a> Transfer<'a> {
             }
             members.sort_by_key(|member| Some(member) != self.adopter.as_ref());
             for member in members {
-                match self.offer(&member, parcel).await {
+                match self.leaving.relay.send(&member, parcel).await {
                     Ok(()) => {
                         (self.adopter, self.refusal) = (Some(member), String::new());
                         return true;
@@ -226,16 +221,5 @@ impl<'a> Transfer<'a> {
             }
             tokio::time::sleep(REFUSED_WAIT).await;
         }
-    }
-
-    async fn offer(&self, member: &str, parcel: &[u8]) -> anyhow::Result<()> {
-        let relay = self.leaving.relay;
-        if self.adopter.as_deref() != Some(member) {
-            // A stalled member would store the records when it wakes up, after another member has taken them.
-            let probe = self.empty_parcel().encode();
-            let answer = tokio::time::timeout(PROBE_PATIENCE, relay.send(member, &probe)).await;
-            answer.map_err(|_| anyhow::anyhow!("it does not answer"))??;
-        }
-        Ok(relay.send(member, parcel).await?)
     }
 }

@@ -162,9 +162,6 @@ impl Logs {
         let known = sending.iter().map(|sending| &sending.log).find(|log| log.options.directory == directory);
         let known = known.cloned();
         self.check_room(&parcel, known.is_none())?;
-        if parcel.records.is_empty() {
-            return Ok(());
-        }
         let log = match known {
             Some(log) => log,
             None => {

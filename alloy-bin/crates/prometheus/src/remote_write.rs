@@ -151,7 +151,7 @@ impl Component for RemoteWrite {
             &context.storage,
             arguments.endpoints.iter().map(|endpoint| &endpoint.common),
         )?;
-        let deadline = if context.ownership.is_clustered() { DEADLINE_IN_CLUSTER } else { DEADLINE };
+        let deadline = if context.ownership.has_cluster() { DEADLINE_IN_CLUSTER } else { DEADLINE };
         let all = arguments.endpoints.iter().map(|endpoint| {
             RemoteWrite::endpoint(endpoint, &arguments.wal, &external, &context.storage, deadline)
         });

@@ -57,11 +57,6 @@ impl Ownership {
         self.destinations().wait.get_or_init(|| wait);
     }
 
-    /// Returns true if this agent is a member of a cluster.
-    pub fn is_clustered(&self) -> bool {
-        self.network().is_some()
-    }
-
     /// Returns the destination with this name, or `None` without a cluster. The backlogs of other members are kept in a
     /// file in `folder`, which is read here.
     pub fn destination(&self, name: &str, folder: PathBuf) -> Option<Destination> {
