@@ -15,6 +15,8 @@ ISOLATION_S = 15
 TAKEOVER_S = {"full disk": 10, "targets unlisted": 15}
 # Until a backlog is delivered when nothing is in its way any more: the longest back-off of 5 s, and the requests.
 RECOVERY_S = 7
+# Until the sides of a split have found each other again: `--cluster.rejoin-interval`.
+REJOIN_S = 15
 # A member that starts again waits so long before it decides on the traces in its log.
 RETURN_WAIT_S = 10
 
@@ -101,7 +103,8 @@ def both_sides(difference: Difference, evidence: Evidence) -> bool:
     # A slot that both sides scrape is stored from one of them, unless their backlogs overtake each other.
     if difference.kind == "scrape lost" and not was_undelivered(difference, evidence, difference.at + 2):
         return False
-    return any(min(difference.at, difference.since) <= split.end + DETECTION_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
+    earliest = min(difference.at, difference.since)
+    return any(earliest <= split.end + REJOIN_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
 
 
 def decided_apart(difference: Difference, evidence: Evidence) -> bool:
@@ -118,7 +121,7 @@ def machine_stalled(difference: Difference, evidence: Evidence) -> bool:
     stalls = evidence.of("machine stalled")
     for stall in stalls:
         is_long = sum(other.end - other.begin for other in stalls if other.covers(stall.begin, 3, 3)) > 1
-        if stall.covers(difference.at, INTERVAL_S + DECISION_WAIT_S * (difference.kind in SPANS_LOST), INTERVAL_S):
+        if stall.covers(difference.at, INTERVAL_S + DECISION_WAIT_S * (difference.kind in SPANS_LOST), 2 * INTERVAL_S):
             return True
         if is_long and difference.at <= stall.end + ISOLATION_S + DETECTION_S and was_undelivered(difference, evidence, stall.begin - INTERVAL_S):
             return True

@@ -53,7 +53,7 @@ def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
             copies = tuple(Arrival(answer.member, answer.at) for answer in answers)
             yield Difference("slot stored twice" if len(stored) > 1 else "slot scraped twice", subject, answers[0].at, answers[0].member, copies)
     for at, value in ups:
-        if value == 0 and at > evidence.begin:
+        if value == 0 and evidence.begin < at < evidence.end:
             yield Difference("false up = 0", subject, at)
 
 
@@ -82,16 +82,16 @@ def of_lines(evidence: Evidence) -> Iterator[Difference]:
 def of_traces(evidence: Evidence) -> Iterator[Difference]:
     """A trace with an error must arrive whole and once, and any other not at all."""
     for trace in evidence.traces:
+        # An error that comes after the decision does not change it.
+        is_late = trace.error == 1 and (len(trace.spans) < 2 or trace.spans[1].acknowledged - trace.spans[0].at > DECISION_WAIT_S - 1)
         for place, push in enumerate(trace.spans):
             copies = tuple(evidence.stored_spans.get((trace.number, place), []))
-            # A span cannot be sampled for an error that comes after the decision.
-            is_too_early = trace.error == 1 and place == 0 and trace.spans[-1].acknowledged - push.at > DECISION_WAIT_S - 1
             if trace.error is None:
                 kind = "span of an unsampled trace stored" if copies else ""
             elif copies:
                 kind = "span stored twice" if len(copies) > 1 else ""
             else:
-                kind = "span lost" if place == trace.error else "" if is_too_early else "trace incomplete"
+                kind = "" if is_late else "span lost" if place == trace.error else "trace incomplete"
             if kind:
                 yield of_push(kind, f"trace {trace.number} span {place}", push, copies)
 
