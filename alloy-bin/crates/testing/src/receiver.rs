@@ -83,6 +83,7 @@ struct Endpoint {
 #[derive(Debug, Default)]
 struct Script {
     newer: Newer,
+    needs_order: bool,
     standing: Answer,
     next: VecDeque<Answer>,
 }
@@ -134,6 +135,12 @@ impl Receiver {
     /// Sets the reaction to remote-write 2.0.
     pub fn newer(&self, newer: Newer) {
         lock(&self.endpoint.script).newer = newer;
+    }
+
+    /// Refuses a whole request of remote-write 1.0 with 400 if one of its samples is older than the
+    /// newest of its series, or has the same time and another value. Prometheus does so by default.
+    pub fn refuse_out_of_order(&self) {
+        lock(&self.endpoint.script).needs_order = true;
     }
 
     /// Closes the port and all connections. The recorded data is kept.
@@ -203,7 +210,7 @@ impl Endpoint {
         let outcome = match path {
             WRITE_PATH => check_write_headers(headers)
                 .and_then(|()| decode::<WriteRequest>(body))
-                .and_then(|request| self.change(|recorded| recorded.record_write(request))),
+                .and_then(|request| self.record_write(request)),
             PUSH_PATH => check_header(headers, "content-type", "application/x-protobuf")
                 .and_then(|()| decode::<PushRequest>(body))
                 .and_then(|request| self.change(|recorded| recorded.record_push(request))),
@@ -220,6 +227,16 @@ impl Endpoint {
 }
 
 impl Endpoint {
+    fn record_write(&self, request: WriteRequest) -> Result<(), String> {
+        let needs_order = lock(&self.script).needs_order;
+        self.change(|recorded| {
+            if needs_order {
+                recorded.check_order(&request)?;
+            }
+            recorded.record_write(request)
+        })
+    }
+
     fn record_newer(&self, headers: &HeaderMap, body: &Bytes, status: u16) -> Response<Body> {
         match lock(&self.script).newer {
             Newer::Takes => {}

@@ -127,6 +127,28 @@ impl Recorded {
         Ok(())
     }
 
+    /// Returns what Prometheus says if a sample of the request cannot be appended to its series.
+    pub(super) fn check_order(&self, request: &WriteRequest) -> Result<(), String> {
+        let mut newest = HashMap::new();
+        for series in &request.timeseries {
+            let labels = checked_labels(&series.labels)?;
+            let stored = self.series.get(&labels).and_then(|record| record.arrivals.last());
+            let stored = stored.map_or((i64::MIN, 0), |last| (last.timestamp_ms, last.value_bits));
+            let last = newest.entry(labels).or_insert(stored);
+            for sample in &series.samples {
+                let next = (sample.timestamp, sample.value.to_bits());
+                if next.0 < last.0 {
+                    return Err("out of order sample".to_owned());
+                }
+                if next.0 == last.0 && next.1 != last.1 {
+                    return Err("duplicate sample for timestamp".to_owned());
+                }
+                *last = next;
+            }
+        }
+        Ok(())
+    }
+
     /// Records the valid series, as receivers of remote-write 2.0 do. Returns their number of
     /// samples, and the rule that the other series break.
     pub(super) fn record_write_2(&mut self, request: &WriteRequest2) -> (usize, Result<(), String>) {

@@ -85,6 +85,19 @@ async fn spliced_requests_arrive_and_what_is_wrong_with_them_is_counted() {
 }
 
 #[tokio::test]
+async fn a_sample_out_of_order_makes_a_strict_receiver_refuse_the_whole_request() {
+    let receiver = Receiver::start().await.unwrap();
+    receiver.refuse_out_of_order();
+    let url = receiver.write_url();
+    assert_eq!(post(&url, samples(&[(1, 1.0), (3, 3.0)])).await, Some(204));
+    assert_eq!(post(&url, samples(&[(2, 2.0), (4, 4.0)])).await, Some(400));
+    assert_eq!(post(&url, samples(&[(5, 5.0), (4, 4.0)])).await, Some(400));
+    assert_eq!(post(&url, samples(&[(3, 9.0)])).await, Some(400));
+    assert_eq!(post(&url, samples(&[(3, 3.0), (4, 4.0)])).await, Some(204));
+    assert_eq!(receiver.counts().samples, 4);
+}
+
+#[tokio::test]
 async fn answers_follow_the_script() {
     let receiver = Receiver::start().await.unwrap();
     let check = async |answer: Answer, status: Option<u16>, recorded: u64| {
