@@ -298,17 +298,20 @@ impl Relay {
         let mut validity = VALIDITY.start;
         // The time until which the member may take a copy that was sent.
         let mut expiry = None;
+        // A silent member gets no new copy, because its deadline would delay the data for the next owner.
+        let mut needs_copy = true;
         loop {
             let view = self.ownership.membership().view();
             let answer = if view.index_of(&to).is_some() {
                 let request = if !view.understands(&to, DEADLINES_SINCE_VERSION) {
                     encode(REQUEST_WITHOUT_DEADLINE, id, content)
-                } else if let Some(clock) = self.clock_of(&to) {
+                } else if let Some(clock) = self.clock_of(&to).filter(|_| needs_copy) {
+                    needs_copy = false;
                     let request = encode_request(id, clock.after(validity), content);
                     expiry = Some(Instant::now() + validity + CLOCK_DRIFT_MAX);
                     request
                 } else {
-                    // This request has expired, so the answer tells the time.
+                    // A member that has the request answers as it did. Any other says "expired", with its time.
                     encode_request(id, 0, &[])
                 };
                 peers.cluster.send(&to, &self.core.channel, request);
@@ -330,8 +333,13 @@ impl Relay {
                     }
                     return result;
                 }
-                Some(Answer::Expired) if expiry.is_some() => validity = (2 * validity).min(VALIDITY.end),
-                Some(Answer::Expired) | None => {}
+                Some(Answer::Expired) => {
+                    needs_copy = true;
+                    if expiry.is_some() {
+                        validity = (2 * validity).min(VALIDITY.end);
+                    }
+                }
+                None => {}
             }
         }
     }
