@@ -25,6 +25,7 @@ mod relabel_like_prometheus;
 mod released;
 mod reload;
 mod service_manager;
+mod shared_files;
 mod stored;
 mod syntax_diagnostics;
 mod syntax_properties;
