@@ -41,6 +41,10 @@ def last_second(difference: Difference, evidence: Evidence) -> bool:
         moments += [difference.at] if not difference.copies and difference.member in event.members else []
         if any(event.begin - 1 <= at <= event.begin + 0.2 for at in moments):
             return True
+        # TCP doubles its pauses, so such a request is late by at most the time that it has waited already.
+        is_late = any(0 <= at - event.end <= event.end - event.begin for at in moments)
+        if is_late and event.kind == "cut off" and difference.kind == "span stored twice" and difference.at < event.end:
+            return True
     return False
 
 
