@@ -111,6 +111,11 @@ def both_sides(difference: Difference, evidence: Evidence) -> bool:
     return any(earliest <= split.end + REJOIN_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
 
 
+def two_owners(difference: Difference, evidence: Evidence) -> bool:
+    """The members disagreed for a moment about one that had failed or returned. The receiver has kept one of the two samples."""
+    return any(0 <= copy.at - change <= DETECTION_S for event in evidence.of(*FAILED) for change in (event.begin, event.end) for copy in difference.copies)
+
+
 def decided_apart(difference: Difference, evidence: Evidence) -> bool:
     """The trace was under decision on a member that failed, so that another member decided on a part of it."""
     return any(event.covers(difference.at, DECISION_WAIT_S, DETECTION_S) for event in evidence.of(*FAILED, "split"))
@@ -142,6 +147,7 @@ ALLOWED: list[tuple[str, set[str], Callable[[Difference, Evidence], bool]]] = [
     ("a volume is lost without a handover", LOST | SPANS_LOST, volume_lost),
     ("a member stays away longer than the backlog wait", LOST, away_too_long),
     ("both sides of a split work", LOST | DOUBLED - {"span stored twice"}, both_sides),
+    ("a target has two owners for a moment", {"slot scraped twice"}, two_owners),
     ("a trace is decided in two places", {"trace incomplete"}, decided_apart),
     ("a client repeats a request", COUNTED_TWICE | {"span stored twice"}, repeated_push),
     ("the machine has stalled", LOST | DOUBLED | {"slot not scraped", "false up = 0", "trace incomplete"}, machine_stalled),
