@@ -3,7 +3,7 @@
 
 While the first of them is away, so is the Prometheus, and what is in that agent's log arrives late. With --released OLDER (or ALLOY_RELEASED) the agents
 are updated from an older version to this one, and set back: each takes over from another version where that has stopped. What a kill costs is tested by
-examples/failover and pushed_metrics.py.
+fault_drill.py and pushed_metrics.py.
 """
 
 import itertools

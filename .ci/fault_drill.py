@@ -2,8 +2,8 @@
 """A cluster under a random schedule of overlapping faults loses and doubles only what docs/concepts/what-can-be-lost.md allows.
 
 The agents scrape targets that number their answers, read shared files with numbered lines, and receive a delta counter and traces in turn. The traces
-are sampled and counted. Samples go to a real Prometheus with default settings. A seed takes about a minute. It fixes the schedule, but not the timing
-within the agents.
+are sampled and counted. Samples go to a real Prometheus with default settings. A seed takes one to two minutes. It fixes the schedule, but not the
+timing within the agents.
 
   --seed 7              one schedule; a random one by default
   --seeds 1-30          many, side by side, with one line for each; also 3,7,12

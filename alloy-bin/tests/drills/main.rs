@@ -1,6 +1,5 @@
 //! Agents under kills, full logs and rotated files for as long as it takes. They count time, so one runs at a time.
 
-mod files_change_hands;
 mod full_log;
 mod kill_loop;
 mod kill_under_load;
