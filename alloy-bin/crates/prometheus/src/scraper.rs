@@ -231,7 +231,8 @@ impl Scraper {
             return;
         };
         let stop = CancellationToken::new();
-        let shared = (way.fetcher.clone(), way.receivers.clone(), self.figures.clone());
+        let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
+        let shared = (way.fetcher.clone(), way.receivers.clone(), self.figures.clone(), keeper);
         let done_ms = before.done_ms.or_else(|| self.last_life(key, &way.settings));
         let done_ms = done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
@@ -257,16 +258,8 @@ impl Scraper {
                 tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
             }
         };
-        let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
-        let life = scraping::live_with(
-            spec.clone(),
-            way.settings.clone(),
-            shared,
-            keeper,
-            before,
-            taken,
-            stop.clone(),
-        );
+        let life =
+            scraping::live_with(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
         let falls_back = plan.fallback.is_some();
         targets.insert(key, Life { task: tokio::spawn(life), stop, spec, way, falls_back });
     }

@@ -128,10 +128,12 @@ pub fn live(
     taken: impl Fn(i64, Outcome) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
-    live_with(spec, settings, shared, None, before, move |slot_ms, outcome, _| taken(slot_ms, outcome), stop)
+    let (fetcher, receivers, figures) = shared;
+    let shared = (fetcher, receivers, figures, None);
+    live_with(spec, settings, shared, before, move |slot_ms, outcome, _| taken(slot_ms, outcome), stop)
 }
 
-/// Does the same as [`live`]. With a `keeper`, the members of a cluster share the target. `taken` also gets the error
+/// Does the same as [`live`]. With a [`Keeper`], the members of a cluster share the target. `taken` also gets the error
 /// if the receivers have refused the samples.
 ///
 /// Tens of thousands of these futures may wait, so all values are made before the first wait: the future would keep
@@ -139,13 +141,12 @@ pub fn live(
 pub(crate) fn live_with(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
-    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>),
-    keeper: Option<Keeper>,
+    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>, Option<Keeper>),
     before: Before,
     taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
     stop: CancellationToken,
 ) -> impl Future<Output = Ended> + Send {
-    let (fetcher, receivers, figures) = shared;
+    let (fetcher, receivers, figures, keeper) = shared;
     let slots = Slots::new(spec.key, settings.interval.as_millis() as i64);
     let Before { done_ms, series } = before;
     let (staleness, read_before) = match series {

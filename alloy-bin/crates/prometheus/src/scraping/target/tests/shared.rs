@@ -37,9 +37,9 @@ async fn acting(world: &World, other: &CancellationToken) -> Shard {
 fn begin(world: &World, shard: &Shard, receiver: Arc<dyn Consumer<SampleBatch>>) -> Living {
     let (stop, settings) = (CancellationToken::new(), Arc::new(world.settings.clone()));
     let fetcher = Fetcher::new(HttpClient::new(&settings.http));
-    let shared = (fetcher, Fanout::new(vec![receiver]), world.figures.clone());
-    let (spec, keeper) = (world.spec.clone(), Some(shard.keeper()));
-    let living = live_with(spec, settings, shared, keeper, Before::default(), |_, _, _| {}, stop.clone());
+    let shared = (fetcher, Fanout::new(vec![receiver]), world.figures.clone(), Some(shard.keeper()));
+    let living =
+        live_with(world.spec.clone(), settings, shared, Before::default(), |_, _, _| {}, stop.clone());
     Living { task: tokio::spawn(living), stop }
 }
 
