@@ -62,6 +62,8 @@ impl Watch {
             others.select_nth_unstable(WATCHED - 1);
             let last = others.len() - WATCHED;
             others[WATCHED..].select_nth_unstable(last - WATCHED);
+        } else {
+            others.sort_unstable();
         }
         let near = others.len().min(WATCHED);
         let identities =

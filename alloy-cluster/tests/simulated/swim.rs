@@ -40,13 +40,15 @@ fn a_join_is_known_to_all_at_once() {
 
 #[test]
 fn a_crash_is_known_to_all_within_three_seconds() {
-    for count in [2, 3, 5, 10] {
+    for count in [2, 3, 4, 5, 6, 10] {
         let mut all: Vec<Duration> = Vec::new();
         for seed in SEEDS {
             let mut network = cluster(NetworkOptions::healthy(seed), count);
             network.run_for(ms(seed * 37), |_| {});
-            network.crash("node-1");
-            all.push(network.run_until("the crash is known", ms(5000), knows_without("node-1")));
+            // Each node has its turn, because each needs watchers.
+            let name = format!("node-{}", seed as usize % count);
+            network.crash(&name);
+            all.push(network.run_until("the crash is known", ms(5000), knows_without(&name)));
         }
         all.sort();
         let mean = all.iter().sum::<Duration>() / all.len() as u32;
