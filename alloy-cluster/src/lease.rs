@@ -25,6 +25,8 @@ pub struct Lease {
     pub(crate) heard: Instant,
     /// The time for which this node counts as cut off, unless it hears a member.
     pub(crate) cut_off: Option<Range<Instant>>,
+    /// True if the node is cut off from two or more members.
+    pub(crate) has_lost_several: bool,
 }
 
 impl Lease {
@@ -41,6 +43,12 @@ impl Lease {
     /// one other member.
     pub fn cut_off_since(&self, now: Instant) -> Option<Instant> {
         self.cut_off.as_ref().filter(|time| now < time.end).map(|time| time.start)
+    }
+
+    /// Returns true if this node is [cut off](Lease::cut_off_since) from two or more members. They rarely die together,
+    /// so they have probably taken over its keys.
+    pub fn is_cut_off_from_several(&self, now: Instant) -> bool {
+        self.has_lost_several && self.cut_off_since(now).is_some()
     }
 
     /// Returns true if this node has heard another member at `time` or later, or has no other member. Within 2.5 watch

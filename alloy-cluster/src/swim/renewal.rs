@@ -48,6 +48,11 @@ impl Swim {
             interruptions: self.view.interruptions,
             heard: self.isolation.heard,
             cut_off,
+            has_lost_several: self
+                .renewal
+                .cut_off
+                .as_ref()
+                .is_some_and(|cut_off| cut_off.others >= OTHERS_MIN),
         }
     }
 

@@ -318,6 +318,11 @@ impl Keeper {
         self.core.lease()?.cut_off_since(Instant::now())
     }
 
+    /// Returns true if this member hears none of two or more others, which have probably taken over its keys.
+    pub fn is_cut_off_from_several(&self) -> bool {
+        self.core.lease().is_some_and(|lease| lease.is_cut_off_from_several(Instant::now()))
+    }
+
     /// Returns true if this member was stalled after `since`, so that a timeout in that time proves nothing.
     pub fn was_stalled(&self, since: Instant) -> bool {
         self.core.lease().is_some_and(|lease| lease.was_stalled(since, Instant::now()))

@@ -3,9 +3,13 @@
 //! After a stall, another member may have taken the slot, and a timeout may be the stall's fault. While the member is
 //! cut off, a failure may be the fault of its own network, and the others may be scraping the target with success.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use alloy_component::ownership::Keeper;
+
+/// The time in which a member hears the others again when its network is back. It tries to reach them every 2 s.
+const RECONNECT_PATIENCE: Duration = Duration::from_millis(2500);
+const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A target of a clustered component.
 pub(super) struct SharedTarget {
@@ -13,6 +17,8 @@ pub(super) struct SharedTarget {
     keeper: Keeper,
     /// The begin of the last successful scrape.
     reached: Option<Instant>,
+    /// True if the member was cut off from several others at its last scrape.
+    was_replaced: bool,
 }
 
 /// What follows a result that is not written.
@@ -25,7 +31,7 @@ pub(super) enum Discard {
 
 impl SharedTarget {
     pub(super) fn new(key: u64, keeper: Keeper) -> Self {
-        SharedTarget { key, keeper, reached: None }
+        SharedTarget { key, keeper, reached: None, was_replaced: false }
     }
 
     pub(super) fn may_act(&self) -> bool {
@@ -36,7 +42,24 @@ impl SharedTarget {
         self.may_act() && !self.is_blind()
     }
 
-    pub(super) fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
+    /// Notes that a scrape begins.
+    pub(super) fn begin(&mut self) {
+        self.was_replaced = self.keeper.is_cut_off_from_several();
+    }
+
+    /// Returns true if other members have probably taken the slots up to now. The next owner must not make up for them.
+    pub(super) fn was_replaced(&self) -> bool {
+        self.was_replaced
+    }
+
+    /// Checks a success. The first one of a member that is cut off may mean that its network is back, so this waits a
+    /// moment for the members that have scraped the target meanwhile.
+    pub(super) async fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
+        let deadline = Instant::now() + RECONNECT_PATIENCE;
+        while self.keeper.is_cut_off_from_several() && self.is_blind() && Instant::now() < deadline {
+            self.was_replaced = true;
+            tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
+        }
         self.reached = Some(started);
         if self.may_act() { Ok(()) } else { Err(Discard::Repeat) }
     }
@@ -48,8 +71,9 @@ impl SharedTarget {
 
     /// Checks a failure that would mark the target as down and its series as stale. A scrape fails sooner than the
     /// member notices that it is cut off, so this waits for a sign of another member.
-    pub(super) async fn check_first_failure(&self, started: Instant) -> Result<(), Discard> {
+    pub(super) async fn check_first_failure(&mut self, started: Instant) -> Result<(), Discard> {
         self.keeper.check_contact().await;
+        self.was_replaced |= self.keeper.is_cut_off_from_several();
         self.check_repeated_failure(started)?;
         if self.is_blind() { Err(Discard::Skip) } else { Ok(()) }
     }

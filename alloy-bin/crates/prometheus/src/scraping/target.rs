@@ -202,6 +202,9 @@ pub(crate) fn live_with(
             (Some(slot_ms), Some(time_ms)) => now_ms().min(slots.after(slot_ms) - 1).max(time_ms + 1),
             _ => now_ms(),
         };
+        if life.shared.as_ref().is_some_and(|shared| shared.was_replaced()) {
+            last_slot_ms = Some(slots.last(now_ms()));
+        }
         Ended { last_slot_ms, ended_ms, life }
     }
 }
@@ -284,6 +287,9 @@ impl Life {
     /// samples without their own. The result contains the error of receivers that refuse the samples.
     async fn scrape(&mut self, time_ms: i64) -> Result<(Outcome, Option<ConsumeError>), Discard> {
         let started = Instant::now();
+        if let Some(shared) = &mut self.shared {
+            shared.begin();
+        }
         let mut work = Work::begin("scrape");
         work.set("url.full", &self.spec.name);
         let mut counts = Counts::default();
@@ -291,7 +297,7 @@ impl Life {
         let scraped = self.page(time_ms, &mut counts).await;
         let duration = started.elapsed();
         match (&mut self.shared, &scraped) {
-            (Some(shared), Ok(_)) => shared.check_success(started)?,
+            (Some(shared), Ok(_)) => shared.check_success(started).await?,
             (Some(shared), Err(_)) if self.failing => shared.check_repeated_failure(started)?,
             (Some(shared), Err(_)) => shared.check_first_failure(started).await?,
             (None, _) => {}

@@ -108,3 +108,27 @@ async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_ha
     world.targets.behave(0, Behaviour::Status(503));
     until("the target is down", || ups(&world).last() == Some(&0.0)).await;
 }
+
+#[tokio::test]
+async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
+    let (world, others) = (World::new().await, CancellationToken::new());
+    let me = member("me", Vec::new(), &CancellationToken::new()).await;
+    let shard = me.shard("test", Sharing::Clustered);
+    shard.set_keys(vec![(world.spec.key, "target")]);
+    me.activate().await;
+    assert!(matches!(shard.next().await, Turn::Start { .. }));
+    let address = me.peers()[0].address.clone();
+    for name in ["one", "two"] {
+        member(name, vec![address.clone()], &others).await;
+    }
+    until("they see each other", || me.peers().len() == 3).await;
+    others.cancel();
+    until("it is cut off", || shard.keeper().is_cut_off_from_several()).await;
+    let living = begin(&world, &shard, world.recorder.clone());
+    until("a scrape", || !world.targets.scrapes(0).is_empty()).await;
+    let stopped_ms = now_ms();
+    living.stop.cancel();
+    let last_slot_ms = living.task.await.unwrap().last_slot_ms.expect("the slots count as taken");
+    assert!(last_slot_ms > stopped_ms - INTERVAL.as_millis() as i64);
+    assert_eq!(ups(&world), [0.0; 0], "the result waits for the others");
+}
