@@ -8,12 +8,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answer::Obstacle;
-use super::apart::{Apart, Patience};
+use super::apart::Apart;
 use super::backoff::Backoff;
 use super::client::{Client, Outcome};
 use super::custody::{Custody, now_ms};
 use super::figures::add;
-use super::lane::Pending;
+use super::lane::{Lane, Pending};
 use super::options::{Form, Options};
 use super::request::{self, Request};
 use super::tenants::Tenants;
@@ -75,24 +75,22 @@ impl Refused {
 }
 
 /// Tells whether a batch is a whole request or a part of a request that was refused.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
-    Whole,
+#[derive(Clone, Copy)]
+enum Extent<'a> {
+    /// The oldest records of this lane.
+    Whole(&'a Lane),
     Part,
 }
 
 impl Delivery {
     /// Sends the records until the endpoint has taken or refused each. A request that is refused
     /// for its content is split, so that a bad series costs only itself.
-    pub(super) async fn deliver(&self, mut batch: Vec<Pending>, patience: &Patience) {
-        if batch.is_empty() {
-            return;
-        }
-        let Err(Unsent::Refused(refused)) = self.send(&mut batch, Extent::Whole).await else { return };
+    pub(super) async fn deliver(&self, mut batch: Vec<Pending>, lane: &Lane) {
+        let Err(Unsent::Refused(refused)) = self.send(&mut batch, Extent::Whole(lane)).await else { return };
         if !refused.is_worth_another_try() {
             return self.give_up(&batch, &refused);
         }
-        let mut apart = Apart::new(patience);
+        let mut apart = Apart::new(&lane.patience);
         let mut refused = Some((batch, 0, refused));
         loop {
             if let Some((part, kept, refused)) = refused.take() {
@@ -164,9 +162,18 @@ impl Delivery {
         });
     }
 
+    /// Removes the records of a whole request that this node may not send at this moment.
+    async fn clear(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
+        if let (Extent::Whole(lane), Some(clearance)) = (extent, self.options.clearance.as_deref()) {
+            let cleared = lane.clear(std::mem::take(batch), clearance, &self.custody);
+            *batch = self.closing.run_until_cancelled(cleared).await.ok_or(Unsent::Closing)?;
+        }
+        Ok(())
+    }
+
     /// Sends the records as one request until it is taken or permanently refused. Records that
-    /// become too old in the meantime are removed.
-    async fn send(&self, batch: &mut Vec<Pending>, extent: Extent) -> Result<(), Unsent> {
+    /// become too old in the meantime are removed, and so are those whose file gets another owner.
+    async fn send(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
         let (figures, options) = (self.custody.figures(), &*self.options);
         let sent_items_before = figures.sent_items.load(Ordering::Relaxed);
         let mut backoff = Backoff::new(options.retry);
@@ -175,6 +182,7 @@ impl Delivery {
         // show that it knows the form.
         let mut suspects_newer = false;
         loop {
+            self.clear(batch, extent).await?;
             self.expire(batch);
             if batch.is_empty() {
                 return Ok(());
@@ -279,7 +287,7 @@ impl Delivery {
     fn is_in_vain(
         &self,
         batch: &[Pending],
-        extent: Extent,
+        extent: Extent<'_>,
         obstacle: Obstacle,
         failures: u32,
         takes_others: bool,
@@ -294,7 +302,10 @@ impl Delivery {
                 (failures >= TRIES_OF_LARGE_ITEM && is_large).then_some(Rejection::TooLarge)
             }
             Obstacle::Unclear => {
-                let tries = if extent == Extent::Whole { UNCLEAR_TRIES } else { UNCLEAR_TRIES_OF_PART };
+                let tries = match extent {
+                    Extent::Whole(_) => UNCLEAR_TRIES,
+                    Extent::Part => UNCLEAR_TRIES_OF_PART,
+                };
                 (failures >= tries && takes_others).then_some(Rejection::Other)
             }
             _ => None,

@@ -31,7 +31,7 @@ pub(super) struct Pending {
 pub(super) struct Lane {
     queue: Mutex<VecDeque<Pending>>,
     changed: Notify,
-    patience: Patience,
+    pub(super) patience: Patience,
 }
 
 impl Lane {
@@ -48,22 +48,21 @@ impl Lane {
 
     /// Sends the records that arrive until `closing` is cancelled.
     pub(super) async fn run(&self, delivery: &Delivery, hurrying: &AtomicUsize) {
-        let Delivery { options, custody, closing, .. } = delivery;
+        let Delivery { options, closing, .. } = delivery;
         while let Some(batch) = closing.run_until_cancelled(self.next_batch(options, hurrying)).await {
-            let Some(clearance) = options.clearance.as_deref() else {
-                delivery.deliver(batch, &self.patience).await;
-                continue;
-            };
-            // If the lane is stopped here, the records stay in the log.
-            let cleared = closing.run_until_cancelled(self.clear(batch, clearance, custody)).await;
-            delivery.deliver(cleared.unwrap_or_default(), &self.patience).await;
+            delivery.deliver(batch, self).await;
         }
     }
 
     /// Waits until the first record may be sent. The records after it are sent with it, up to the
     /// first one that may not be sent yet; the rest returns to the queue. Records that another node
-    /// sends are acknowledged here.
-    async fn clear(&self, batch: Vec<Pending>, clearance: &dyn Clearance, custody: &Custody) -> Vec<Pending> {
+    /// sends are acknowledged here. No earlier record of the lane may be undelivered.
+    pub(super) async fn clear(
+        &self,
+        batch: Vec<Pending>,
+        clearance: &dyn Clearance,
+        custody: &Custody,
+    ) -> Vec<Pending> {
         // All questions are announced at once, so that the answers arrive together.
         let origins = batch.iter().filter_map(|pending| pending.piece.origin.as_ref());
         origins.for_each(|origin| clearance.waits(origin));

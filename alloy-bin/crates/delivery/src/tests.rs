@@ -3,6 +3,7 @@
 mod apart;
 mod backends;
 mod chaos;
+mod cleared;
 mod closed;
 mod cluster;
 mod journal;

@@ -1,0 +1,54 @@
+//! Tests of records whose lines another node may send.
+
+use std::sync::Mutex;
+
+use async_trait::async_trait;
+
+use super::*;
+use alloy_formats::telemetry::Origin;
+
+/// Lets each record be sent once. After that, the files with odd keys have another owner.
+#[derive(Debug, Default)]
+struct MovingFiles {
+    cleared: Mutex<Vec<u64>>,
+}
+
+#[async_trait]
+impl Clearance for MovingFiles {
+    fn accepted(&self, _: &Origin) {}
+
+    fn withdrawn(&self, _: &Origin) {}
+
+    fn waits(&self, _: &Origin) {}
+
+    fn try_clear(&self, origin: &Origin) -> Option<Clear> {
+        let mut cleared = self.cleared.lock().unwrap();
+        let has_moved = origin.key % 2 == 1 && cleared.contains(&origin.key);
+        cleared.push(origin.key);
+        Some(if has_moved { Clear::Drop } else { Clear::Send })
+    }
+
+    async fn clear(&self, origin: &Origin) -> Clear {
+        self.try_clear(origin).unwrap()
+    }
+
+    fn delivered(&self, _: &Origin) {}
+}
+
+#[tokio::test]
+async fn a_repeated_request_leaves_out_the_files_that_have_moved_since_its_first_try() {
+    let mut world = World::new().await;
+    world.options.clearance = Some(Arc::new(MovingFiles::default()));
+    world.receiver.answer_next([Answer::RefuseFor(429, 0)]);
+    let outbox = world.open().await;
+    for key in 0..10 {
+        let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
+        let origin = Some(Origin { component, key, tenure: 1, sequence: 0, base_ns: 1, batch });
+        outbox.accept(&[Piece { origin, ..record("test", 7, key as i64) }]).await.unwrap();
+    }
+    let sending = send(&outbox);
+    world.counts(|counts| counts.samples >= 5).await;
+    sending.stop().await;
+    assert_eq!(arrived(&world.receiver, 7), [0, 2, 4, 6, 8]);
+    assert_eq!(outbox.log().lag_records, 0);
+}
