@@ -94,13 +94,17 @@ impl State {
 
     /// Returns true if continuing from this state repeats fewer lines than from the other: the other is an earlier
     /// copy of this one, or both descend from one tenure and more lines were delivered under this one.
+    /// Batches that the other one repeats with their times do not count.
     pub(in crate::ownership) fn is_further_than(&self, other: &State) -> bool {
         let (Some(own), Some(others)) = (self.progress(), other.progress()) else { return false };
         let has = |id: u64| self.tenures.iter().any(|tenure| tenure.id == id);
         match has(other.last_tenure()) {
             true => own > others,
             false => {
-                own.delivered_ns > others.delivered_ns && other.tenures.iter().any(|tenure| has(tenure.id))
+                let is_repeated = other.batches.iter().any(|(base_ns, _)| *base_ns == own.delivered_ns);
+                own.delivered_ns > others.delivered_ns
+                    && !is_repeated
+                    && other.tenures.iter().any(|tenure| has(tenure.id))
             }
         }
     }

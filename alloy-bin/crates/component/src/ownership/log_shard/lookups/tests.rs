@@ -179,6 +179,21 @@ fn the_state_under_which_more_was_delivered_wins_against_a_higher_version() {
 }
 
 #[test]
+fn a_late_acknowledgement_does_not_hide_the_batches_of_the_next_owner() {
+    let mut world = World::new(0, &[&[(1, "job=a")]]);
+    let (mut stalled, mut next) = (Intents::default(), Intents::default());
+    stalled.begin(Lineage::new(1, SOURCE, None), None, 0, 1);
+    stalled.handle_custody(1, "in flight".into(), 9, Some((0, 10)));
+    next.begin(Lineage::new(1, SOURCE, None), stalled.state(1).as_ref(), 0, 2);
+    // The first owner continues after a stall, and learns that its batch was delivered.
+    stalled.handle_custody(1, "delivered".into(), 10, None);
+    world.save(0, 1, 1, &stalled.end(1).unwrap());
+    let handed = next.end(1).unwrap();
+    world.start(0, 1, Some(&handed));
+    check(world.run(100), &[(1, "in flight")]);
+}
+
+#[test]
 fn an_earlier_copy_of_a_state_does_not_hide_the_batches_that_were_announced_since() {
     let mut world = World::new(0, &[&[(1, "job=a")]]);
     let mut intents = Intents::default();
