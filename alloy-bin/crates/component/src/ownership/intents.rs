@@ -82,8 +82,6 @@ pub(super) struct Intents {
     pub(super) closed_at: Option<Instant>,
     /// The last time at which no member could answer for any record: the cluster was starting, or out of reach.
     pub(super) unanswerable_at: Option<Instant>,
-    /// The number of other members when this node last heard one.
-    pub(super) other_members: usize,
     pub(super) stats: IntentStats,
 }
 

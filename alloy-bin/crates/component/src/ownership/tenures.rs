@@ -114,14 +114,7 @@ impl Keeper {
     /// silent has more likely died.
     pub(super) fn waits_for_contact(&self) -> bool {
         let is_recent = self.cut_off_since().is_some_and(|since| since.elapsed() < CUT_OFF_PATIENCE);
-        is_recent && self.core.lock().intents.other_members > 1
-    }
-
-    /// Notes the number of other members in the view, unless this node is cut off.
-    pub(super) fn note_other_members(&self, count: usize) {
-        if self.cut_off_since().is_none() {
-            self.core.lock().intents.other_members = count;
-        }
+        is_recent && self.is_cut_off_from_several()
     }
 }
 

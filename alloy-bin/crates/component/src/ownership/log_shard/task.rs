@@ -135,7 +135,6 @@ impl Task {
         let others =
             view.members().iter().filter(|member| member.node.name != *self.ownership.membership().me());
         let keeper = self.shard.keeper();
-        keeper.note_other_members(others.clone().count());
         // The version of a joining member may not be known yet.
         let others = others.filter(|other| {
             other.phase == Phase::Joining || view.understands(&other.node.name, SINCE_VERSION)
