@@ -166,6 +166,7 @@ impl Handover {
         } else {
             self.affected(&before).into_iter().for_each(|key| self.place(now, key));
         }
+        self.renew_second_copies(now);
         if !restarted.is_empty() {
             self.loans_forgotten(now, &restarted);
             // A successor that restarted has lost its copies.

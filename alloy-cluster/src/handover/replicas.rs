@@ -1,5 +1,8 @@
 //! Copies of the state on the successor. They are sent in batches, and sent again if they are not
 //! acknowledged.
+//!
+//! If the members save their states, the next member in rank gets a second copy, for which nothing waits. So a state
+//! survives when its owner and its successor fail together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -91,11 +94,35 @@ impl Handover {
         });
         let changed = &self.replicas.changed;
         self.replicas.sent.retain(|key, _| changed.contains(key));
+        if self.restart.saves_states() {
+            self.add_second_copies(&mut outgoing);
+        }
         for (to, copies) in outgoing {
             self.send_batches(&to, copies);
         }
         if !self.replicas.changed.is_empty() {
             self.replicas.flush_at = Some(now + self.options.replicate_interval);
+        }
+    }
+
+    fn add_second_copies(&self, outgoing: &mut BTreeMap<NodeName, Vec<(Key, Copy)>>) {
+        for (keeper, copies) in outgoing.clone() {
+            for (key, copy) in copies {
+                let mut ranked = self.first_ranked(key, 3).into_iter();
+                if let Some(second) = ranked.find(|name| *name != self.me && *name != keeper) {
+                    outgoing.entry(second).or_default().push((key, copy));
+                }
+            }
+        }
+    }
+
+    /// Sends the states again after a change of the view, because their second copies may belong to other members.
+    pub(super) fn renew_second_copies(&mut self, now: Instant) {
+        if self.restart.saves_states() {
+            let acting = self.entries.iter().filter(|(_, entry)| entry.acts());
+            for key in acting.map(|(key, _)| *key).collect::<Vec<Key>>() {
+                self.mark_changed(now, key);
+            }
         }
     }
 

@@ -60,6 +60,10 @@ impl Restart {
         self.is_loading || !self.expected.is_empty() || self.alone_until.is_some()
     }
 
+    pub(super) fn saves_states(&self) -> bool {
+        self.unsaved.is_some()
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.tell_at.into_iter().chain(self.alone_until).min()
     }

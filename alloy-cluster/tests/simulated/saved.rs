@@ -233,3 +233,19 @@ fn a_member_that_returns_after_the_wait_brings_its_states() {
         assert_eq!(last.map(|start| start.count), Some(counts[key]));
     }
 }
+
+#[test]
+fn a_state_survives_when_its_owner_and_its_successor_fail_together() {
+    for seed in 0..4 {
+        let mut network = cluster(NetworkOptions::healthy(seed));
+        start(&mut network, "node-3", &Disk::default());
+        network.run_for(seconds(20), |_| {});
+        // A copy is at most 250 ms and one message old, and the count grows every 50 ms.
+        let counts = (0..KEYS).map(|key| (key, network.newest(key) - 8)).collect();
+        let since = network.started().len();
+        network.crash(NAMES[seed as usize % 3]);
+        network.crash("node-3");
+        network.run_for(seconds(15), |_| {});
+        check_continued(&network, since, &counts);
+    }
+}

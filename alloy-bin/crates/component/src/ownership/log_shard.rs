@@ -1,5 +1,5 @@
-//! The shard of a component that reads shared logs. The positions in these logs belong to the cluster: the owner and
-//! the successor of each key save its state, and a key starts with the best state that any member has of its source.
+//! The shard of a component that reads shared logs. The positions in these logs belong to the cluster: the owner of
+//! each key and two other members save its state, and a key starts with the best state that any member has of its source.
 //!
 //! | file in `log_shard/` | content |
 //! | --- | --- |
