@@ -17,7 +17,9 @@ pub(super) struct SharedTarget {
     keeper: Keeper,
     /// The begin of the last successful scrape.
     reached: Option<Instant>,
-    /// True if the member was cut off from several others at its last scrape.
+    /// True if the member was cut off when the running scrape began, and had not reached the target since.
+    began_blind: bool,
+    /// True if other members have probably scraped the target since the last success here.
     was_replaced: bool,
 }
 
@@ -25,13 +27,13 @@ pub(super) struct SharedTarget {
 pub(super) enum Discard {
     /// The slot is taken again, unless the target is stopped first.
     Repeat,
-    /// The slot is left to the other members.
+    /// The slot, and those that have passed since, are left to the other members.
     Skip,
 }
 
 impl SharedTarget {
     pub(super) fn new(key: u64, keeper: Keeper) -> Self {
-        SharedTarget { key, keeper, reached: None, was_replaced: false }
+        SharedTarget { key, keeper, reached: None, began_blind: false, was_replaced: false }
     }
 
     pub(super) fn may_act(&self) -> bool {
@@ -44,7 +46,8 @@ impl SharedTarget {
 
     /// Notes that a scrape begins.
     pub(super) fn begin(&mut self) {
-        self.was_replaced = self.keeper.is_cut_off_from_several();
+        self.began_blind = self.is_blind();
+        self.was_replaced |= self.keeper.is_cut_off_from_several();
     }
 
     /// Returns true if other members have probably taken the slots up to now. The next owner must not make up for them.
@@ -55,13 +58,22 @@ impl SharedTarget {
     /// Checks a success. The first one of a member that is cut off may mean that its network is back, so this waits a
     /// moment for the members that have scraped the target meanwhile.
     pub(super) async fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
-        let deadline = Instant::now() + RECONNECT_PATIENCE;
-        while self.keeper.is_cut_off_from_several() && self.is_blind() && Instant::now() < deadline {
-            self.was_replaced = true;
-            tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
+        self.was_replaced |= self.keeper.is_cut_off_from_several();
+        if self.was_replaced && (self.began_blind || self.is_blind()) {
+            let deadline = Instant::now() + RECONNECT_PATIENCE;
+            while self.is_blind() && Instant::now() < deadline {
+                tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
+            }
+            if !self.is_blind() {
+                return Err(Discard::Skip);
+            }
         }
         self.reached = Some(started);
-        if self.may_act() { Ok(()) } else { Err(Discard::Repeat) }
+        if !self.may_act() {
+            return Err(Discard::Repeat);
+        }
+        self.was_replaced = self.keeper.is_cut_off_from_several();
+        Ok(())
     }
 
     /// Checks a failure that follows one that was written.
@@ -73,9 +85,14 @@ impl SharedTarget {
     /// member notices that it is cut off, so this waits for a sign of another member.
     pub(super) async fn check_first_failure(&mut self, started: Instant) -> Result<(), Discard> {
         self.keeper.check_contact().await;
-        self.was_replaced |= self.keeper.is_cut_off_from_several();
+        let is_blind = self.began_blind || self.is_blind();
+        self.was_replaced |= is_blind;
         self.check_repeated_failure(started)?;
-        if self.is_blind() { Err(Discard::Skip) } else { Ok(()) }
+        if is_blind {
+            return Err(Discard::Skip);
+        }
+        self.was_replaced = false;
+        Ok(())
     }
 
     /// Returns true if the member is cut off, and has not reached the target since.

@@ -192,7 +192,10 @@ pub(crate) fn live_with(
                     taken(slot_ms, outcome, refusal);
                 }
                 Err(Discard::Repeat) => continue,
-                Err(Discard::Skip) => {}
+                Err(Discard::Skip) => {
+                    schedule.done(slots.last(now_ms()).max(slot_ms), Clocks::read());
+                    continue;
+                }
             }
             schedule.done(slot_ms, Clocks::read());
         }
