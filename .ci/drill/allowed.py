@@ -111,6 +111,15 @@ def both_sides(difference: Difference, evidence: Evidence) -> bool:
     return any(earliest <= split.end + REJOIN_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
 
 
+def cut_off_from_one(difference: Difference, evidence: Evidence) -> bool:
+    """A member was cut off from the only other one. It cannot tell that from the other's death, so both read the files."""
+    for event in evidence.of("cut off"):
+        others = present(evidence, event.begin) - set(event.members)
+        if len(others) == 1 and event.covers(difference.at, DETECTION_S, DETECTION_S):
+            return True
+    return False
+
+
 def two_owners(difference: Difference, evidence: Evidence) -> bool:
     """The members disagreed for a moment about one that had failed or returned. The receiver has kept one of the two samples."""
     return any(0 <= copy.at - change <= DETECTION_S for event in evidence.of(*FAILED) for change in (event.begin, event.end) for copy in difference.copies)
@@ -147,6 +156,7 @@ ALLOWED: list[tuple[str, set[str], Callable[[Difference, Evidence], bool]]] = [
     ("a volume is lost without a handover", LOST | SPANS_LOST, volume_lost),
     ("a member stays away longer than the backlog wait", LOST, away_too_long),
     ("both sides of a split work", LOST | DOUBLED - {"span stored twice"}, both_sides),
+    ("a member is cut off from the only other one", {"line stored twice"}, cut_off_from_one),
     ("a target has two owners for a moment", {"slot scraped twice"}, two_owners),
     ("a trace is decided in two places", {"trace incomplete"}, decided_apart),
     ("a client repeats a request", COUNTED_TWICE | {"span stored twice"}, repeated_push),
