@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Three agents share node exporters, each other and files, and are restarted one after the other. A real Prometheus has every sample in its slot, once.
 
-While the first of them is away, so is the Prometheus, and what is in that agent's log arrives late. With --released OLDER (or ALLOY_RELEASED) the agents
+While the first of them is away, so is the Prometheus, and the others take that agent's log. With --released OLDER (or ALLOY_RELEASED) the agents
 are updated from an older version to this one, and set back: each takes over from another version where that has stopped. What a kill costs is tested by
 fault_drill.py and pushed_metrics.py.
 """
@@ -41,9 +41,9 @@ def test() -> None:
     PROMETHEUS.end()
     time.sleep(INTERVAL_S + 3)
     restart_all(OPTIONS.alloy, "data")
-    # The Prometheus was started anew before they came, so that it has counted them all.
-    if not PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total"):
-        fail("nothing has arrived late")
+    # The Prometheus was started anew before any log was sent, so that it has counted all. An older version keeps no order across members.
+    if PROMETHEUS.total("prometheus_tsdb_head_out_of_order_samples_appended_total") and not OPTIONS.released:
+        fail("samples have arrived out of order")
     if OPTIONS.released:
         # The older version cannot read the newer one's logs: docs/guides/upgrade.md gives it a folder of its own.
         restart_all(OPTIONS.released, "back")
