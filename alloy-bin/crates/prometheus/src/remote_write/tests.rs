@@ -46,7 +46,6 @@ fn what_alloy_has_by_default_may_be_said() {
             max_samples_per_send = 2000
         }
         queue_config {
-            batch_send_deadline = \"5s\"
             max_shards = 50
             min_shards = 1
             max_samples_per_send = 2000
@@ -56,6 +55,9 @@ fn what_alloy_has_by_default_may_be_said() {
             sample_age_limit = \"0s\"
         }";
     assert_eq!(endpoint(said).expect("all is as it is"), endpoint("").expect("the same"));
+    // Its default is shorter in a cluster, so it matters whether it is set.
+    let deadline = endpoint("queue_config {\nbatch_send_deadline = \"5s\"\n}").expect("a duration");
+    assert_eq!(deadline.endpoints[0].queue.batch_send_deadline, Some(DEADLINE));
     let aged = decode("endpoint {\nurl = \"http://a\"\n}\nwal {\nmax_keepalive_time = \"8h\"\n}");
     assert_eq!(aged.expect("an age").wal.limits.max_age, Some(Duration::from_secs(8 * 3600)));
 }
