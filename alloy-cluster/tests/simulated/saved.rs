@@ -172,21 +172,27 @@ fn a_member_that_is_still_loading_lets_the_others_wait() {
 }
 
 #[test]
-fn the_successor_learns_which_copies_it_has_to_save() {
+fn three_of_four_members_learn_that_they_have_to_save_a_state() {
     let mut network = cluster(NetworkOptions::healthy(1));
-    let is_here = |name: &Option<_>| *name == Some("node-0".into());
-    let statuses = network.handover("node-0").statuses();
-    let kept: Vec<Key> = statuses
-        .filter(|status| is_here(&status.owner) || is_here(&status.successor))
-        .map(|status| status.key)
-        .collect();
-    for _ in 0..2 {
-        network.with_handover("node-0", |handover, _| while handover.poll_changed_state().is_some() {});
-        network.run_for(seconds(1), |_| {});
-        let changed: Vec<Key> = network.with_handover("node-0", |handover, _| {
-            std::iter::from_fn(|| handover.poll_changed_state()).collect()
-        });
-        assert_eq!(changed, kept);
+    network.start_with("node-3", |handover, now| handover.expect_saved_states(now, &Hint::default()));
+    network.with_handover("node-3", |handover, now| handover.restore(now, []));
+    network.run_for(seconds(10), |_| {});
+    let mut poll_changes = |wait| {
+        network.run_for(wait, |_| {});
+        ["node-0", "node-1", "node-2", "node-3"].map(|name| {
+            let changed: Vec<Key> = network.with_handover(name, |handover, _| {
+                std::iter::from_fn(|| handover.poll_changed_state()).collect()
+            });
+            (name, changed)
+        })
+    };
+    poll_changes(seconds(1));
+    let changes = poll_changes(seconds(1));
+    for status in network.handover("node-0").statuses() {
+        let savers = changes.iter().filter(|(_, changed)| changed.contains(&status.key));
+        let savers: Vec<_> = savers.map(|(name, _)| Some((*name).into())).collect();
+        assert_eq!(savers.len(), 3, "key {}: {savers:?}", status.key);
+        assert!(savers.contains(&status.owner) && savers.contains(&status.successor), "{savers:?}");
     }
 }
 
