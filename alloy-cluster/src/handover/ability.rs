@@ -21,7 +21,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(300);
 /// Time after a recovery in which another fault counts as a relapse.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
-/// Whether a member can work.
+/// The ability of a member to work on keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Ability {
     #[default]

@@ -29,7 +29,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// every 50 s, and the traffic of a node does not grow with the cluster.
 const ROUND_MEMBERS: usize = 4;
 
-/// What this node knows about the keys of the other active members.
+/// The key sets of the other active members, as far as this node knows them.
 #[derive(Default)]
 pub(super) struct KeySets {
     /// The digest of this node's keys; 0 if it has none.

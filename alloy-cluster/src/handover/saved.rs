@@ -26,7 +26,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Interval at which a waiting node tells the members whom it expects.
 const TELL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether the states in the cluster descend from those on the disks.
+/// This value says whether the states in the cluster descend from those on the disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum History {
     #[default]

@@ -57,7 +57,7 @@ pub(super) enum Message {
     Expected(Vec<NodeName>),
     /// The sender has kept running, so the receiver need not wait for other members.
     Established,
-    /// Whether the sender can work, and the digest of its keys.
+    /// The sender's ability to work, and the digest of its keys.
     Summary(Summary),
     /// The sender asks for the receiver's keys in all buckets whose sums differ from these.
     Buckets { digest: u64, sums: Box<[u32; BUCKETS]> },

@@ -14,7 +14,7 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// What a node keeps over a restart.
+/// The data that a node keeps over a restart.
 #[derive(Default, Clone)]
 struct Disk {
     hint: Hint,

@@ -102,7 +102,7 @@ struct Share {
     writer: Writer,
 }
 
-/// What is remembered of the resources that are processed one after the other.
+/// The state of the resources that are processed one after the other.
 #[derive(Default)]
 struct Turn {
     recurrences: Lanes<Recurrence>,

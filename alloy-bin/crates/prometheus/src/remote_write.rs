@@ -44,8 +44,8 @@ const LANES: usize = 4;
 const REQUEST_BYTES: usize = 1 << 20;
 /// The default of `batch_send_deadline`, as in Alloy.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Its default in a cluster. When a member is killed, the next owner of its targets sends newer samples, and the
-/// receiver refuses those that were still waiting for a request.
+/// The default of `batch_send_deadline` in a cluster. When a member is killed, the next owner of its targets sends newer
+/// samples, and the receiver refuses those that were still waiting for a request.
 const DEADLINE_IN_CLUSTER: Duration = Duration::from_millis(300);
 /// The operations on records. One log can contain records of both message versions: the
 /// configuration may have changed, or the endpoint may have refused version 2.0.

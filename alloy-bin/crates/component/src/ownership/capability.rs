@@ -22,7 +22,7 @@ pub struct KeyFault {
     pub component: String,
     /// The member that ranks first for the keys.
     pub owner: String,
-    /// What happens to the keys.
+    /// The effect of the fault on the keys.
     pub kind: KeyFaultKind,
     /// The number of keys.
     pub count: usize,

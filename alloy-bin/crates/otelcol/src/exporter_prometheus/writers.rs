@@ -34,10 +34,10 @@ pub(super) enum Ability {
     Writing,
 }
 
-/// What a member tells the others.
+/// The status that a member sends to the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Status {
-    /// Of two statuses of one process, the one with the higher number is valid.
+    /// The sequence number. A status replaces those of the same process with a lower number.
     pub(super) number: u64,
     /// A hash of all settings that determine the series and their endpoints.
     pub(super) destination: u64,

@@ -23,7 +23,7 @@ pub(super) struct SharedTarget {
     was_replaced: bool,
 }
 
-/// What follows a result that is not written.
+/// The next step after a scrape whose result is not written.
 pub(super) enum Discard {
     /// The slot is taken again, unless the target is stopped first.
     Repeat,

@@ -47,7 +47,7 @@ pub(in crate::ownership) struct State {
 pub(in crate::ownership) struct Lineage {
     /// The key under which the state was written.
     pub(in crate::ownership) key: u64,
-    /// The same for all keys of one file: the hash of its path.
+    /// The hash of the file's path. All keys of one file share it.
     pub(in crate::ownership) source: u64,
     /// The time of the first line of the last batch that all endpoints have.
     pub(in crate::ownership) delivered_ns: i64,
@@ -110,7 +110,7 @@ impl State {
     }
 }
 
-/// How far a file was read under a state: the times of the first lines of two batches.
+/// The read progress of a file in one state: the times of the first lines of two batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ownership) struct Progress {
     pub(in crate::ownership) delivered_ns: i64,

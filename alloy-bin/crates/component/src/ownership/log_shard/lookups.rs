@@ -36,7 +36,7 @@ const DOUBLINGS_MAX: u32 = 4;
 /// A log that the component has as a target.
 #[derive(Debug, Clone)]
 pub(super) struct Target {
-    /// The same for all keys of one file.
+    /// The hash of the file's path. All keys of one file share it.
     pub(super) source: u64,
     /// The labels of its lines, if they are part of its key.
     pub(super) labels: Option<Labels>,
