@@ -1,5 +1,5 @@
 //! A node that was stalled or cut off asks before it acts, because the other members may have taken over its keys.
-//! It stops its keys and claims them from all members. So it continues from the newest state.
+//! The node stops its keys and claims them from all members, so that it continues from the newest state.
 
 use std::time::Instant;
 
@@ -12,8 +12,8 @@ impl Handover {
     /// Returns true if this node may work on the key at this moment. Check it before a piece of work begins, and again
     /// before its result is written.
     ///
-    /// It is false as soon as the process continues after a stall, even if neither the membership protocol nor this
-    /// handover has run since. The key then gets an [`Event::Stop`](super::Event::Stop), and the work in progress has
+    /// The result is false as soon as the process continues after a stall, even if neither the membership protocol nor
+    /// this handover has run since. The key then gets an [`Event::Stop`](super::Event::Stop), and the work in progress has
     /// to be discarded: another member may have done it. The same holds if a newer state of the key has arrived.
     pub fn may_act(&self, now: Instant, key: Key, lease: &Lease) -> bool {
         let Some(entry) = self.entries.get(&key) else { return false };

@@ -103,7 +103,7 @@ impl Handover {
 
     /// Holds back all keys until another member is in the view, at most for `patience`. This is for a node that has
     /// found nobody at its addresses to join: it may be a new member that has started before those with saved states.
-    /// It has an effect only soon after [`expect_saved_states`](Handover::expect_saved_states).
+    /// The call has an effect only soon after [`expect_saved_states`](Handover::expect_saved_states).
     pub fn wait_if_alone(&mut self, now: Instant, patience: Duration) {
         if self.restart.is_new && self.others().is_empty() {
             self.restart.alone_until = Some(now + patience);

@@ -51,10 +51,10 @@ pub(crate) struct Table(HashMap<Key, Series>);
 /// The first data point of a new series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// It has the first value.
+    /// The first data point has the first value.
     Value,
-    /// It is zero, and the first value follows a millisecond later. In a cluster, series begin whenever a member joins
-    /// or restarts, and `rate` would miss what they have counted until then.
+    /// The first data point is zero, and the first value follows a millisecond later. In a cluster, series begin
+    /// whenever a member joins or restarts, and `rate` would miss what they have counted until then.
     Zero,
 }
 
