@@ -14,7 +14,7 @@ from lib import FOLDER, OPTIONS, ROOT, Agent, cluster, fail, main, start, wait_u
 from lib.tools import python_with
 
 DOCUMENT, PACKAGES = (ROOT / "docs/openapi.yaml").read_text(), ["schemathesis==4.32.5"]
-# As in alloy-bin/crates/server/src/events.rs.
+# As in alloy-bin/crates/runtime/server/src/events.rs.
 STREAMS_MAX = 64
 OTHER_PATHS = ["/", "/ownership", "/components", "/logs", "/api/v0/component/prometheus.exporter.self.a/metrics", "/api/v0/events", "/-/support"]
 # Everything that the API can show: targets and files, names that have to be escaped, a module, and a component that is not well, for only one agent

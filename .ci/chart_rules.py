@@ -14,8 +14,8 @@ WORKLOADS = ("StatefulSet", "Deployment", "DaemonSet")
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # The longest that the agent takes to stop, as its own code says.
 STOP_S = 1 + sum(int(re.findall(rf"{name}: Duration = Duration::from_secs\((\d+)\)", (ROOT / path).read_text())[0]) for path, name in (
-    ("alloy-bin/src/run.rs", "HAND_OVER_PATIENCE"), ("alloy-bin/crates/graph/src/stop.rs", "STOP_PATIENCE"),
-    ("alloy-bin/crates/server/src/listener.rs", "DRAIN")))
+    ("alloy-bin/src/run.rs", "HAND_OVER_PATIENCE"), ("alloy-bin/crates/runtime/graph/src/stop.rs", "STOP_PATIENCE"),
+    ("alloy-bin/crates/runtime/server/src/listener.rs", "DRAIN")))
 UNITS = {"": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 

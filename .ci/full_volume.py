@@ -3,7 +3,7 @@
 
 The agent says so in its health. It is killed and starts again on the full volume, with everything that it had accepted and with one more log. When the
 endpoint comes back, the agent has to make room by itself. Everything that was accepted is delivered, and new samples are taken. What is refused, counted
-and said meanwhile is tested in alloy-bin/crates/delivery/src/tests/outage.rs.
+and said meanwhile is tested in alloy-bin/crates/runtime/delivery/src/tests/outage.rs.
 """
 
 import random

@@ -2,7 +2,7 @@
 """Containers' logs and events through a real API server: two agents share them, and every line and event arrives once.
 
 A server does as a kubelet does with logs. Meanwhile its streams end, the API server is killed, and an agent leaves and returns. `.ci/build` makes the API
-server. What happens when containers or agents end in any other way is tested in alloy-bin/crates/kubernetes/src/loki/container_logs.
+server. What happens when containers or agents end in any other way is tested in alloy-bin/crates/components/kubernetes/src/loki/container_logs.
 """
 
 import random

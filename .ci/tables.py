@@ -47,7 +47,7 @@ def attributes(holder: Json, name: str = "values") -> Json:
 
 
 def fill_filelog(folder: Path) -> None:
-    path = ROOT / "alloy-bin/crates/otelcol/src/filelog/table.json"
+    path = ROOT / "alloy-bin/crates/components/otelcol/src/filelog/table.json"
     rows = json.loads(path.read_text())
     config: Json = {"receivers": {}, "exporters": {}, "service": {"pipelines": {}, "telemetry": {"metrics": {"level": "none"}}}}
     for number, row in enumerate(rows):
@@ -80,7 +80,7 @@ def name_of(row: Json) -> str:
 
 
 def fill_operator(_: Path) -> None:
-    path = ROOT / "alloy-bin/crates/kubernetes/src/prometheus/operator/table.json"
+    path = ROOT / "alloy-bin/crates/components/kubernetes/src/prometheus/operator/table.json"
     table = json.loads(path.read_text())
     monitors: Json = collections.defaultdict(dict)
     for row in table["rows"]:

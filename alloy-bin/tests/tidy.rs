@@ -20,10 +20,10 @@ const CRATES: [&str; 3] = ["alloy-cluster", "alloy-wal", "alloy-bin"];
 /// A path prefix, and what must not be named below it. Who may use which crate stands in the manifests; this is what the
 /// compiler cannot see.
 const NEVER_IN: &[(&str, &[&str], &str)] = &[
-    ("alloy-bin/crates/config/", &["std::fs", "std::net"], "config is text in, values out"),
-    ("alloy-bin/crates/formats/", &["std::fs", "std::net"], "formats are bytes in, bytes out"),
+    ("alloy-bin/crates/base/config/", &["std::fs", "std::net"], "config is text in, values out"),
+    ("alloy-bin/crates/base/formats/", &["std::fs", "std::net"], "formats are bytes in, bytes out"),
     (
-        "alloy-bin/crates/process/src/stages/",
+        "alloy-bin/crates/components/loki-process/src/stages/",
         &["tokio", "std::fs", "SystemTime"],
         "stages are functions of a batch",
     ),
@@ -140,12 +140,12 @@ fn a_broken_rule_is_found() {
     };
     let check =
         |path: &str, text: &str, wanted: usize| assert_eq!(found(path, text), wanted, "{path}: {text}");
-    check("alloy-bin/crates/config/src/syntax/lexer.rs", "use super::ast::Tree;", 0);
-    check("alloy-bin/crates/config/src/syntax/lexer.rs", "use std::fs::File;", 1);
-    check("alloy-bin/crates/config/src/syntax/lexer.rs", "// not even std::fs", 0);
-    check("alloy-bin/crates/process/src/stages/json.rs", "use std::time::SystemTime;", 1);
+    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "use super::ast::Tree;", 0);
+    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "use std::fs::File;", 1);
+    check("alloy-bin/crates/base/config/src/syntax/lexer.rs", "// not even std::fs", 0);
+    check("alloy-bin/crates/components/loki-process/src/stages/json.rs", "use std::time::SystemTime;", 1);
     check(
-        "alloy-bin/crates/process/src/stages/json.rs",
+        "alloy-bin/crates/components/loki-process/src/stages/json.rs",
         "#[cfg(test)]\nmod tests { use std::time::SystemTime; }",
         0,
     );
@@ -160,8 +160,8 @@ fn a_broken_rule_is_found() {
     check("alloy-wal/src/log.rs", concat!("fn f() { to", "do!() }"), 1);
     check("alloy-wal/src/log.rs", &"\n".repeat(LINES_MAX), 1);
     let names = |text: &str| {
-        let scrape = File::new("alloy-bin/crates/prometheus/src/scrape.rs", "");
-        let relabel = File::new("alloy-bin/crates/prometheus/src/relabel.rs", text);
+        let scrape = File::new("alloy-bin/crates/components/prometheus/src/scrape.rs", "");
+        let relabel = File::new("alloy-bin/crates/components/prometheus/src/relabel.rs", text);
         let components =
             [(&scrape, "prometheus.scrape".to_owned()), (&relabel, "prometheus.relabel".to_owned())];
         components_that_name_others(&components).len()

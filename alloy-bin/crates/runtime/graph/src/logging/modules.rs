@@ -130,13 +130,15 @@ mod tests {
 
     #[test]
     fn every_crate_of_the_agent_is_here() {
-        let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let folders = std::fs::read_dir(crates).expect("the crates").map(|folder| folder.expect("a folder"));
-        let mut names: Vec<String> = folders
-            .filter(|folder| folder.path().join("Cargo.toml").exists() && folder.file_name() != "testing")
-            .map(|folder| format!("alloy_{}", folder.file_name().to_string_lossy()))
-            .chain(["alloy_bin".to_owned()])
-            .collect();
+        let mut names = Vec::new();
+        for line in include_str!("../../../../../../Cargo.toml").lines() {
+            if let Some((package, source)) = line.split_once(" = ")
+                && source.contains("path = \"alloy-bin")
+                && package != "alloy-testing"
+            {
+                names.push(package.replace('-', "_"));
+            }
+        }
         names.sort();
         assert_eq!(names, CRATES);
     }

@@ -450,7 +450,7 @@ mod tests {
 
     #[test]
     fn native_histograms_are_made_coarser_or_refused() {
-        let page = include_bytes!("../../../../../fuzz/seeds/exposition_protobuf/native_histogram");
+        let page = include_bytes!("../../../../../../fuzz/seeds/exposition_protobuf/native_histogram");
         let target = TargetLabels::new([]);
         let read = |policy| {
             let policy = Policy { histograms: Histograms::Native, ..policy };

@@ -79,7 +79,7 @@ fn errors_say_where_and_what() {
 #[test]
 fn the_page_lists_all_functions() {
     let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/ottl.md")).unwrap();
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../docs/ottl.md")).unwrap();
     let table = page.split("## Functions").nth(1).and_then(|rest| rest.split("\n## ").next()).unwrap();
     let listed = |column: usize| {
         let cells = table.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').nth(column));
