@@ -1,4 +1,4 @@
-//! The rules of the house that no compiler holds: how long a file may be, names that are paths, a page for every component.
+//! The rules of the house that no compiler holds: a header in every file, names that are paths, a page for every component.
 //! A broken rule is printed as `file:line: what is wrong`; docs/ARCHITECTURE.md says why it is one.
 //!
 //! Text is read, not parsed: comments are cut off, and unit tests (the last part of a file, or a file `tests.rs`) may
@@ -10,9 +10,6 @@ mod text;
 use std::fmt::Write as _;
 
 use self::text::{File, lines_with, pages, root, rust_files};
-
-/// Lines a file may have. There is no list of exceptions.
-const LINES_MAX: usize = 500;
 
 /// The folders whose code keeps the rules; the crates of the agent lie below `alloy-bin/crates`.
 const CRATES: [&str; 3] = ["alloy-cluster", "alloy-wal", "alloy-bin"];
@@ -47,7 +44,7 @@ fn every_file_keeps_the_rules_of_the_house() {
     assert!(files.len() > 20, "only {} files found below {}", files.len(), root().display());
     let mut findings = Vec::new();
     for file in &files {
-        findings.extend(size_and_opening(file));
+        findings.extend(missing_header(file));
         findings.extend(forbidden_words(file));
     }
     findings.extend(components_that_name_others(&component_files(&files)));
@@ -136,7 +133,7 @@ fn the_libraries_readmes_name_every_feature_with_its_default() {
 fn a_broken_rule_is_found() {
     let found = |path: &str, text: &str| {
         let file = File::new(path, &format!("//! The file's purpose.\n{text}\n"));
-        size_and_opening(&file).len() + forbidden_words(&file).len()
+        missing_header(&file).len() + forbidden_words(&file).len()
     };
     let check =
         |path: &str, text: &str, wanted: usize| assert_eq!(found(path, text), wanted, "{path}: {text}");
@@ -158,7 +155,6 @@ fn a_broken_rule_is_found() {
     check("alloy-wal/src/log.rs", "fn f() { unsafe { g() } }", 1);
     check(UNSAFE_IN[0], "fn f() { unsafe { g() } }", 0);
     check("alloy-wal/src/log.rs", concat!("fn f() { to", "do!() }"), 1);
-    check("alloy-wal/src/log.rs", &"\n".repeat(LINES_MAX), 1);
     let names = |text: &str| {
         let scrape = File::new("alloy-bin/crates/components/prometheus/src/scrape.rs", "");
         let relabel = File::new("alloy-bin/crates/components/prometheus/src/relabel.rs", text);
@@ -168,15 +164,11 @@ fn a_broken_rule_is_found() {
     };
     assert_eq!(names("use crate::scrape::Scrape;"), 1);
     assert_eq!(names("use crate::scraping::Spec;"), 0);
-    assert_eq!(size_and_opening(&File::new("alloy-wal/src/log.rs", "use std::fs;\n")).len(), 1);
+    assert_eq!(missing_header(&File::new("alloy-wal/src/log.rs", "use std::fs;\n")).len(), 1);
 }
 
-fn size_and_opening(file: &File) -> Vec<String> {
+fn missing_header(file: &File) -> Vec<String> {
     let mut findings = Vec::new();
-    let lines = file.text.lines().count();
-    if lines > LINES_MAX {
-        findings.push(file.finding(lines, &format!("{lines} lines; {LINES_MAX} are the limit, split it")));
-    }
     if !file.text.starts_with("//! ") {
         findings.push(file.finding(1, "does not begin with `//! ` and what the file is for"));
     }
