@@ -13,7 +13,7 @@ spec:
   sources:
     - repoURL: registry.example.com/charts
       chart: alloy
-      targetRevision: 0.1.0
+      targetRevision: 0.2.0
       helm:
         releaseName: alloy
         valueFiles: [$deploy/deploy/values.yaml]

@@ -8,9 +8,9 @@ metadata:
   labels:
     app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.1.0
+    helm.sh/chart: alloy-0.2.0
 data:
   "config.alloy": |2
     logging {
@@ -27,9 +27,9 @@ metadata:
   labels:
     app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.1.0
+    helm.sh/chart: alloy-0.2.0
     app.kubernetes.io/component: http
 spec:
   type: ClusterIP
@@ -52,9 +52,9 @@ metadata:
   labels:
     app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.1.0
+    helm.sh/chart: alloy-0.2.0
 automountServiceAccountToken: false
 ---
 # Source: alloy/templates/tests/ready.yaml
@@ -79,7 +79,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: alloy:0.1.0
+      image: alloy:0.2.0
       imagePullPolicy: IfNotPresent
       args:
         - tools
@@ -101,9 +101,9 @@ metadata:
   labels:
     app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.1.0
+    helm.sh/chart: alloy-0.2.0
 spec:
   replicas: 1
   minReadySeconds: 10
@@ -135,7 +135,7 @@ spec:
       terminationGracePeriodSeconds: 90
       containers:
         - name: alloy
-          image: alloy:0.1.0
+          image: alloy:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - run
