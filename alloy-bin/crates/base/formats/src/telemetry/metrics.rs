@@ -1,7 +1,7 @@
 //! The agent's own metrics. Each part of the agent writes its metrics to a [`Page`] on request.
 //!
-//! There is no registry, so nothing has to be unregistered: parts that no longer exist write
-//! nothing.
+//! A metric belongs to the struct that defines it (`definition.rs`), so nothing has to be
+//! unregistered: parts that no longer exist write nothing.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -145,6 +145,12 @@ pub struct Histogram {
     bounds: &'static [f64],
     counts: Vec<AtomicU64>,
     sum_micros: AtomicU64,
+}
+
+impl Default for Histogram {
+    fn default() -> Self {
+        Histogram::new(Histogram::SECONDS)
+    }
 }
 
 impl Histogram {

@@ -13,9 +13,11 @@
 //! | `otlp.rs` | an OTLP message as it was received |
 //! | `work.rs` | spans of the agent's own work, for traces |
 //! | `metrics.rs` | the agent's own metrics, collected on request |
+//! | `definition.rs` | the macros that define these metrics |
 //!
 //! Invariant: this module uses no wire formats, no files and no async runtime.
 
+mod definition;
 mod labels;
 mod lane;
 mod logs;
@@ -28,6 +30,8 @@ mod recurring;
 mod samples;
 mod work;
 
+pub use crate::{metrics, write_metrics};
+pub use definition::{LabelValues, Metric, MetricValue};
 pub use labels::{LabelName, Labels, LabelsRef};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use logs::{LogBatch, LogEntry, LogStream, Origin, TENANT_LABEL};
