@@ -185,7 +185,7 @@ impl Call {
         let pattern = if is_glob {
             crate::glob::compile_glob(&text, None)
         } else {
-            alloy_component::relabel::go_regex(&text)
+            alloy_go_compat::regex::go_regex(&text)
         };
         Ok(Cow::Owned(pattern?))
     }

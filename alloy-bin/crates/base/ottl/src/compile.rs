@@ -274,7 +274,7 @@ impl Compiler {
             let pattern = if is_glob {
                 crate::glob::compile_glob(text, None)
             } else {
-                alloy_component::relabel::go_regex(text)
+                alloy_go_compat::regex::go_regex(text)
             };
             return pattern.map(Argument::Pattern).map_err(|message| Problem::new(value.at, message));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 
 use crate::functions::{self, Work};
 use crate::lexer::{Kind, Piece, Token, pieces};

@@ -11,13 +11,13 @@ use regex::Regex;
 use sha1::{Digest, Sha1};
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::relabel::go_regex;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value, meaningless};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, Page};
+use alloy_go_compat::regex::go_regex;
 
 /// The arguments of the block.
 pub struct Arguments {

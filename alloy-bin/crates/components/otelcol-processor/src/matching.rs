@@ -3,9 +3,9 @@
 use regex::Regex;
 
 use crate::attribute_value::AttributeValue;
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::Signal;
+use alloy_go_compat::regex::go_regex;
 use alloy_otlp::{AnyValue, Attributes, OtlpItem, Scalar};
 
 /// The items that a processor changes: those that match `include`, without those that match

@@ -5,10 +5,10 @@ use regex::Regex;
 use crate::attribute_value::AttributeValue;
 use crate::matching::Selection;
 use crate::processing::Process;
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_go_compat::regex::go_regex;
 use alloy_otlp::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 use sha2::{Digest as _, Sha256};
 

@@ -84,9 +84,7 @@ impl<'b> Replacement<'b> {
     /// Replaces all matches. `$1` and `${name}` are groups. Returns `None` if nothing matches.
     fn in_text(&self, pattern: &Regex, text: &str) -> Option<String> {
         let replaced = pattern.replace_all(text, |groups: &regex::Captures<'_>| {
-            let mut expanded = String::new();
-            groups.expand(&self.text, &mut expanded);
-            self.finish(&expanded)
+            self.finish(&alloy_go_compat::regex::expand(groups, &self.text))
         });
         if let Cow::Owned(replaced) = replaced { Some(replaced) } else { None }
     }

@@ -1,5 +1,6 @@
 //! Functions with regular expressions in Go's syntax. The expression is the first argument.
 
+use alloy_go_compat::regex::replace_all;
 use regex::{NoExpand, Regex};
 
 use super::{Function, Outcome, Work, check_length, integer, plain, text};
@@ -41,7 +42,7 @@ fn find_all(regex: &Regex, all: &[Value]) -> Outcome {
 fn replace(regex: &Regex, all: &[Value]) -> Outcome {
     let (whole, new) = (text(all, 1)?, text(all, 2)?);
     check_length(whole.len().saturating_add(expected(regex, whole, new)))?;
-    Ok(Value::Text(regex.replace_all(whole, new).into_owned()))
+    Ok(Value::Text(replace_all(regex, whole, new).into_owned()))
 }
 
 fn replace_literally(regex: &Regex, all: &[Value]) -> Outcome {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::line::{Line, text};
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 
 /// The stage's arguments.
 #[derive(Debug, Clone, Default)]

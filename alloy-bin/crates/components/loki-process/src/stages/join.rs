@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::cri::{self, Cri};
 use super::line::{Line, text};
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 
 /// The arguments of `stage.multiline`.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::line::{Line, input, text};
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 
 /// The stage's arguments.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::label_sets::LabelSets;
 use super::labels::is_label_name;
 use super::line::{Line, Value, input, text};
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 
 /// The stage's arguments.
 #[derive(Debug, Clone)]

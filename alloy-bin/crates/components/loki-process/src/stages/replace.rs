@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::line::{Line, Value, input, text};
 use super::template::Values;
-use alloy_component::relabel::go_regex;
+use alloy_go_compat::regex::go_regex;
 use alloy_template::Template;
 
 /// The stage's arguments.

@@ -6,8 +6,8 @@ use memchr::memmem;
 use regex::Regex;
 
 use super::line::text;
-use alloy_component::relabel::go_regex;
 use alloy_formats::telemetry::Labels;
+use alloy_go_compat::regex::go_regex;
 
 /// A compiled selector.
 #[derive(Debug, Clone)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_go_compat::regex::{expand, go_regex};
 
 /// The attributes that are added.
 #[derive(Debug, Clone, PartialEq)]
@@ -232,13 +232,12 @@ impl Rule {
             Key::Pattern(pattern) => {
                 for (key, value) in texts.iter().filter(|(_, value)| !value.is_empty()) {
                     let Some(groups) = pattern.0.captures(key) else { continue };
-                    let mut name = String::new();
                     // Without a group, all attributes would have the same name.
-                    if groups.len() > 1 && !self.name.is_empty() {
-                        groups.expand(&self.name, &mut name);
+                    let name = if groups.len() > 1 && !self.name.is_empty() {
+                        expand(&groups, &self.name)
                     } else {
-                        name = default(key);
-                    }
+                        default(key)
+                    };
                     found.push((name, value.to_string()));
                 }
             }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_component::relabel::go_regex;
 use alloy_component::{SharedTarget, Target};
 use alloy_config::{Body, ByteSize, Decode, Value, meaningless};
+use alloy_go_compat::regex::go_regex;
 use alloy_loki::followed_files::{self, Decompression, FileMatch, FileWatch, OnPositionsFileError};
 use alloy_loki::tailing::{Encoding, Format, Limits};
 

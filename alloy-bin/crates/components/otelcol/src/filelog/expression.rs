@@ -5,8 +5,8 @@ use regex::Regex;
 use serde_json::Value as Json;
 
 use super::entry::Root;
-use alloy_component::relabel::go_regex;
 use alloy_config::{ConversionError, FromValue, Value};
+use alloy_go_compat::regex::go_regex;
 
 /// The deepest nesting of an expression.
 const DEPTH_MAX: usize = 50;

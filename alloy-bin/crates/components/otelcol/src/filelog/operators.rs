@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value, decode_foreign};
+use alloy_go_compat::regex::go_regex;
 use alloy_process::stages::TimeFormat;
 
 use super::container::{Container, Format as ContainerFormat};

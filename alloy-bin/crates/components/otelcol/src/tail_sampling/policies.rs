@@ -3,9 +3,9 @@
 use regex::Regex;
 
 use crate::ottl::{Mode, report};
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Signal;
+use alloy_go_compat::regex::go_regex;
 use alloy_ottl::{Conditions, Context};
 use alloy_traces::{Attribute, Composite, Limit, Part, Policy, Rule, Wanted, trace_id_threshold};
 

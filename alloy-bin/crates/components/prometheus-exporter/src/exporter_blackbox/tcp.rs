@@ -1,8 +1,8 @@
 //! The prober `tcp`: connects, and can hold a dialogue of lines.
 
 use alloy_component::http_client::ClientParts;
+use alloy_go_compat::regex::expand;
 use anyhow::{Context, bail};
-use regex::Captures;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::address::{choose, split};
@@ -56,13 +56,6 @@ pub(super) async fn probe(
         }
     }
     Ok(())
-}
-
-/// Replaces `$1` and `${name}` by what the groups have found.
-fn expand(found: &Captures<'_>, template: &str) -> String {
-    let mut expanded = String::new();
-    found.expand(template, &mut expanded);
-    expanded
 }
 
 /// Reads a line without its end. Returns `None` if there is none.

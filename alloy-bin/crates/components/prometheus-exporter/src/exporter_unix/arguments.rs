@@ -6,8 +6,8 @@ use std::time::Duration;
 use regex::Regex;
 
 use super::collectors::{self, Collector};
-use alloy_component::relabel::go_regex;
 use alloy_config::{Body, Decode};
+use alloy_go_compat::regex::go_regex;
 
 const MOUNT_POINTS_EXCLUDE: &str = "^/(dev|proc|run/credentials/.+|sys|var/lib/docker/.+)($|/)";
 const FS_TYPES_EXCLUDE: &str = "^(autofs|binfmt_misc|bpf|cgroup2?|configfs|debugfs|devpts|devtmpfs|fusectl|hugetlbfs|iso9660|\

@@ -5,7 +5,6 @@
 //! | `rules.rs` | a `rule` block: its arguments, their invalid combinations, and its effect |
 //! | `label_set.rs` | a set of labels that rules work on |
 //! | `pattern.rs` | a regular expression in Go's syntax, anchored at both ends |
-//! | `template.rs` | `$1` and `${name}`, as Go expands them |
 //! | `explained.rs` | the effect of each rule on one set of labels, for status pages |
 //! | `series_cache.rs` | the result for each series, so that the rules run only once per series |
 //! | `known_series.rs` | batches with the series of an earlier one |
@@ -19,11 +18,10 @@ mod label_set;
 mod pattern;
 mod rules;
 mod series_cache;
-mod template;
 
+pub use alloy_go_compat::regex::go_regex;
 pub use explained::{Explained, Labels, Step};
 pub use label_set::LabelSet;
-pub use pattern::go_regex;
 pub use rules::Rules;
 pub use series_cache::{CacheLimit, Relabeler};
 

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use alloy_go_compat::regex::Replacement;
 use md5::{Digest, Md5};
 use regex::Regex;
 
 use super::label_set::LabelSet;
 use super::pattern::{ANYTHING, Pattern};
-use super::template::Template;
 use alloy_config::{Body, Capsule, CapsuleType, ConversionError, Decode, FromValue, Value};
 
 /// Rules in the order in which they are applied. Cheap to clone.
@@ -68,8 +68,8 @@ pub(super) struct Rule {
     separator: String,
     pattern: Pattern,
     modulus: u64,
-    target: Template,
-    replacement: Template,
+    target: Replacement,
+    replacement: Replacement,
     names: Names,
 }
 
@@ -157,7 +157,7 @@ impl Rule {
             body.error_at("regex", reason);
             Pattern::new(ANYTHING).expect("it is not even compiled")
         });
-        let template = |text: &str| Template::new(text, |name| pattern.group(name));
+        let template = |text: &str| Replacement::new(text, |name| pattern.group(name));
         let rule = Rule {
             action,
             source_labels: body.optional("source_labels", Vec::new()),
@@ -246,7 +246,7 @@ impl Rule {
             return;
         }
         let Some(found) = self.pattern.find(text) else { return };
-        let expand = |template: &'a Template| match template.fixed() {
+        let expand = |template: &'a Replacement| match template.fixed() {
             Some(text) => Cow::Borrowed(text),
             None => Cow::Owned(template.expand(|group| found.group(group))),
         };

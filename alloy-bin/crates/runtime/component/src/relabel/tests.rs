@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use alloy_go_compat::regex::Replacement;
 use proptest::prelude::*;
 
 use super::pattern::Pattern;
-use super::template::Template;
 use super::*;
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Body, Decode, Scope, decode_statements};
@@ -173,63 +173,6 @@ fn what_prometheus_refuses_is_refused() {
     check(r#"target_label = "a"; regex = "[a""#, "has no ]");
 }
 
-/// If the crate `regex` and Go differ, Go's behaviour is expected.
-#[test]
-fn expressions_are_read_as_go_reads_them() {
-    let check = |pattern: &str, yes: &[&str], no: &[&str]| {
-        let compiled = Pattern::new(pattern).unwrap();
-        yes.iter().for_each(|text| assert!(compiled.is_match(text), "{pattern} on {text:?}"));
-        no.iter().for_each(|text| assert!(!compiled.is_match(text), "{pattern} on {text:?}"));
-    };
-    check(r"\d+", &["42"], &["٣", ""]);
-    check(r"\w", &["a", "_"], &["é"]);
-    check(r"[\w-]+", &["a-b"], &["é"]);
-    check(r"[^\d]", &["a", "٣"], &["1"]);
-    check(r"[\D]", &["a"], &["1"]);
-    check(r"a\s", &["a ", "a\t"], &["a\u{a0}", "a\u{b}"]);
-    check(r"a\b.*", &["a b", "aé"], &["ab"]);
-    check(r"[a&&b]", &["a", "&", "b"], &["ab"]);
-    check(r"[a~~b]", &["~"], &["c"]);
-    check(r"[[a]b]", &["[b]", "ab]"], &["a"]);
-    check(r"[+--]", &["+", ",", "-"], &["."]);
-    check(r"[]a]", &["]", "a"], &["b"]);
-    check(r"[^]a]", &["b"], &["]"]);
-    check(r"[a-]", &["a", "-"], &["b"]);
-    check(r"[[:alpha:]_]+", &["aB_"], &["1"]);
-    check(r"[\]\-^]+", &["]-^"], &["\\"]);
-    check(r"a{,3}", &["a{,3}"], &["aa"]);
-    check(r"a{2}", &["aa"], &["a{2}"]);
-    check(r"a{1,}b{0,1}", &["aab"], &["b"]);
-    check(r"x{y", &["x{y"], &[]);
-    check(r"\Qa.b\E.", &["a.bc"], &["axbc"]);
-    check(r"\Qa.b", &["a.b"], &["axb"]);
-    check(r"\101\x42\x{43}", &["ABC"], &[]);
-    check(r"\<\.\-\/\>", &["<.-/>"], &[]);
-    check(r"(?i)abc", &["ABC"], &[]);
-    check(r"\pL\p{Greek}", &["aΣ"], &["1Σ"]);
-    check(r"\p{^Greek}\P{^Greek}", &["aΣ"], &["ΣΣ", "aa"]);
-    check(r"a|b", &["a", "b"], &["ab", "xa"]);
-    check(r"", &[""], &["a"]);
-    check(r"é.", &["éx"], &["e"]);
-    for wrong in [r"\1", r"\8", "[a", "[a--b]", "(a", "a**b)", r"\C", "a\\"] {
-        assert!(Pattern::new(wrong).is_err(), "{wrong}");
-    }
-}
-
-#[test]
-fn templates_are_read_as_go_reads_them() {
-    let check = |template: &str, expected: &str| {
-        let template = Template::new(template, |name| (name == "name").then_some(2));
-        let groups = ["whole", "one", "named"];
-        assert_eq!(template.expand(|index| groups.get(index).copied()), expected, "{template:?}");
-    };
-    check("$1-${1}-$name-${name}-$0", "one-one-named-named-whole");
-    check("$1x|$01|$9|$none|${none}", "||||");
-    check("$$1|$|$-|${|${}|${1|${a b}", "$1|$|$-|${|${}|${1|${a b}");
-    check("${1}x$", "onex$");
-    check("$é1", "");
-}
-
 fn batch(series: &[(&str, f64)]) -> SampleBatch {
     let mut batch = SampleBatch::new(7);
     for (name, value) in series {
@@ -331,7 +274,7 @@ proptest! {
         if let Ok(pattern) = Pattern::new(&pattern)
             && let Some(found) = pattern.find(&text)
         {
-            Template::new(&template, |name| pattern.group(name)).expand(|group| found.group(group));
+            Replacement::new(&template, |name| pattern.group(name)).expand(|group| found.group(group));
         }
     }
 

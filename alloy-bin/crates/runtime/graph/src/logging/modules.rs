@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 22] = [
+const CRATES: [&str; 23] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
@@ -13,6 +13,7 @@ const CRATES: [&str; 22] = [
     "alloy_exporters",
     "alloy_faro",
     "alloy_formats",
+    "alloy_go_compat",
     "alloy_graph",
     "alloy_kubernetes",
     "alloy_loki",
