@@ -1,11 +1,7 @@
 //! Parser for Prometheus' protobuf exposition. It returns items that borrow from the page.
 //!
-//! A page is a sequence of families, each preceded by its length:
-//! ```text
-//! MetricFamily { string name = 1; string help = 2; MetricType type = 3; repeated Metric metric = 4; string unit = 5; }
-//! Metric       { repeated LabelPair label = 1; Gauge gauge = 2; Counter counter = 3; Summary summary = 4;
-//!                Untyped untyped = 5; int64 timestamp_ms = 6; Histogram histogram = 7; }
-//! ```
+//! A page is a sequence of families, each preceded by its length.
+//!
 //! Source: `metrics.proto` of <https://github.com/prometheus/client_model>. The parser follows
 //! Prometheus: a timestamp of zero means no timestamp; a histogram with spans, or with a zero
 //! bucket that is not empty, is native; a classic histogram gets a bucket `+Inf` if it has none.
@@ -20,6 +16,10 @@ use super::exposition::is_unit_of;
 use super::label_float::write_float;
 use super::page_item::{Item, LabelPair, NORMAL_NAN, Series, Statement};
 use super::wire::{Fault, Field, Fields, delimited_message};
+use crate::proto::exposition::{
+    counter, exemplar, label_pair, metric, metric_family, metric_type, quantile, summary,
+};
+use crate::proto::timestamp;
 use crate::telemetry::{Exemplar, Extras, Labels, MetricType};
 
 /// The form in which a histogram is read if it has both the classic and the native form.
@@ -93,20 +93,20 @@ impl<'b> Family<'b> {
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                1 => family.name = field.text()?,
-                2 => family.help = field.text()?,
-                3 => {
+                metric_family::NAME => family.name = field.text()?,
+                metric_family::HELP => family.help = field.text()?,
+                metric_family::TYPE => {
                     family.metric_type = match field.integer()? {
-                        0 => MetricType::Counter,
-                        1 => MetricType::Gauge,
-                        2 => MetricType::Summary,
-                        3 => MetricType::Unknown,
-                        4 => MetricType::Histogram,
-                        5 => MetricType::GaugeHistogram,
+                        metric_type::COUNTER => MetricType::Counter,
+                        metric_type::GAUGE => MetricType::Gauge,
+                        metric_type::SUMMARY => MetricType::Summary,
+                        metric_type::UNTYPED => MetricType::Unknown,
+                        metric_type::HISTOGRAM => MetricType::Histogram,
+                        metric_type::GAUGE_HISTOGRAM => MetricType::GaugeHistogram,
                         _ => return Err((message, "a metric type")),
                     }
                 }
-                5 => family.unit = field.text()?,
+                metric_family::UNIT => family.unit = field.text()?,
                 _ => {}
             }
         }
@@ -130,7 +130,7 @@ impl<'b> Family<'b> {
         let mut labels = Vec::new();
         let mut is_first = true;
         for field in Fields::of(self.message) {
-            let (4, field) = field? else { continue };
+            let (metric_family::METRIC, field) = field? else { continue };
             if std::mem::take(&mut is_first) {
                 self.give_metadata(names, sink);
             }
@@ -175,18 +175,20 @@ impl<'b> Metric<'b> {
     ) -> Result<Self, Fault<'b>> {
         labels.clear();
         let value_field = match metric_type {
-            MetricType::Gauge => 2,
-            MetricType::Counter => 3,
-            MetricType::Summary => 4,
-            MetricType::Histogram | MetricType::GaugeHistogram => 7,
-            _ => 5,
+            MetricType::Gauge => metric::GAUGE,
+            MetricType::Counter => metric::COUNTER,
+            MetricType::Summary => metric::SUMMARY,
+            MetricType::Histogram | MetricType::GaugeHistogram => metric::HISTOGRAM,
+            _ => metric::UNTYPED,
         };
         let mut metric = Metric { timestamp_ms: None, value: &[] };
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                1 => labels.push(label(field.bytes()?)?),
-                6 => metric.timestamp_ms = Some(field.integer()? as i64).filter(|at| *at != 0),
+                metric::LABEL => labels.push(label(field.bytes()?)?),
+                metric::TIMESTAMP_MS => {
+                    metric.timestamp_ms = Some(field.integer()? as i64).filter(|at| *at != 0)
+                }
                 number if number == value_field => metric.value = field.bytes()?,
                 _ => {}
             }
@@ -210,8 +212,8 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
         let mut extras = None;
         for field in Fields::of(message) {
             match field? {
-                (1, field) => value = field.double()?,
-                (2, field) if self.family.metric_type == MetricType::Counter => {
+                (counter::VALUE, field) => value = field.double()?,
+                (counter::EXEMPLAR, field) if self.family.metric_type == MetricType::Counter => {
                     extras = Some(with_exemplars(vec![exemplar(field.bytes()?)?]));
                 }
                 _ => {}
@@ -225,20 +227,20 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
         let (mut count, mut sum) = (0, 0.0);
         for field in Fields::of(message) {
             match field? {
-                (1, field) => count = field.integer()?,
-                (2, field) => sum = field.double()?,
+                (summary::SAMPLE_COUNT, field) => count = field.integer()?,
+                (summary::SAMPLE_SUM, field) => sum = field.double()?,
                 _ => {}
             }
         }
         self.sample(Name::Count, labels, count as f64, None);
         self.sample(Name::Sum, labels, sum, None);
         for field in Fields::of(message) {
-            let (3, field) = field? else { continue };
+            let (summary::QUANTILE, field) = field? else { continue };
             let (mut quantile, mut value) = (0.0, 0.0);
             for field in Fields::of(field.bytes()?) {
                 match field? {
-                    (1, field) => quantile = field.double()?,
-                    (2, field) => value = field.double()?,
+                    (quantile::QUANTILE, field) => quantile = field.double()?,
+                    (quantile::VALUE, field) => value = field.double()?,
                     _ => {}
                 }
             }
@@ -341,8 +343,8 @@ fn label(message: &[u8]) -> Result<LabelPair<'_>, Fault<'_>> {
     let (mut name, mut value) = ("", "");
     for field in Fields::of(message) {
         match field? {
-            (1, field) => name = field.text()?,
-            (2, field) => value = field.text()?,
+            (label_pair::NAME, field) => name = field.text()?,
+            (label_pair::VALUE, field) => value = field.text()?,
             _ => {}
         }
     }
@@ -357,23 +359,22 @@ fn exemplar(message: &[u8]) -> Result<Exemplar, Fault<'_>> {
     let (mut labels, mut value, mut timestamp_ms) = (Vec::new(), 0.0, None);
     for field in Fields::of(message) {
         match field? {
-            (1, field) => labels.push(label(field.bytes()?)?),
-            (2, field) => value = field.double()?,
-            (3, field) => timestamp_ms = Some(timestamp(field)?),
+            (exemplar::LABEL, field) => labels.push(label(field.bytes()?)?),
+            (exemplar::VALUE, field) => value = field.double()?,
+            (exemplar::TIMESTAMP, field) => timestamp_ms = Some(timestamp(field)?),
             _ => {}
         }
     }
     Ok(Exemplar { labels: Labels::new(labels), value, timestamp_ms })
 }
 
-/// Reads `google.protobuf.Timestamp { int64 seconds = 1; int32 nanos = 2; }` and returns
-/// milliseconds.
+/// Reads `google.protobuf.Timestamp` and returns milliseconds.
 fn timestamp(field: Field<'_>) -> Result<i64, Fault<'_>> {
     let (mut seconds, mut nanos) = (0i64, 0i64);
     for field in Fields::of(field.bytes()?) {
         match field? {
-            (1, field) => seconds = field.integer()? as i64,
-            (2, field) => nanos = field.integer()? as i64,
+            (timestamp::SECONDS, field) => seconds = field.integer()? as i64,
+            (timestamp::NANOS, field) => nanos = field.integer()? as i64,
             _ => {}
         }
     }

@@ -7,6 +7,7 @@
 //! | `label_float.rs` | numbers in `le` and `quantile`, in one form |
 //! | `exposition.rs` | Prometheus text 0.0.4 and OpenMetrics text 1.0 -> items |
 //! | `exposition_protobuf.rs` | Prometheus protobuf, with native histograms -> items |
+//! | `proto.rs` | the numbers of protobuf fields, by name |
 //! | `wire.rs` | reading protobuf: the fields of a message, without copies |
 //! | `protobuf.rs` | writing protobuf: the few functions that the encoders need |
 //! | `remote_write.rs` | sample batch -> piece of a Prometheus remote-write 1.0 request |
@@ -53,6 +54,7 @@ mod loki_request;
 mod page_item;
 mod points;
 mod prepared;
+pub mod proto;
 pub mod protobuf;
 mod remote_write;
 mod remote_write_2;

@@ -1,35 +1,28 @@
 //! Encodes a log batch as a piece of a Loki push request.
 //!
-//! ```text
-//! PushRequest   { repeated StreamAdapter streams = 1; }
-//! StreamAdapter { string labels = 1; repeated EntryAdapter entries = 2; uint64 hash = 3; }
-//! EntryAdapter  { google.protobuf.Timestamp timestamp = 1; string line = 2;
-//!                 repeated LabelPairAdapter structuredMetadata = 3; }
-//! LabelPairAdapter { string name = 1; string value = 2; }
-//! Timestamp     { int64 seconds = 1; int32 nanos = 2; }
-//! ```
-//!
 //! Specification: `logproto` in <https://github.com/grafana/loki/blob/main/pkg/push/push.proto>.
 //! The hash is left out, because the server computes it.
 
 use std::io::Write as _;
 
 use super::protobuf::{
-    bytes_field_len, delimited, integer_field_len, put_bytes, put_integer, put_message, put_varint, varint,
-    varint_len,
+    bytes_field_len, integer_field_len, put_bytes, put_integer, put_message, put_varint, varint_len,
 };
+use crate::proto::loki::{entry_adapter, label_pair_adapter, push_request, stream_adapter};
+use crate::proto::timestamp;
+use crate::protobuf::tag::{delimited, varint};
 use crate::telemetry::{Labels, LogBatch, LogEntry, LogStream};
 
-const REQUEST_STREAMS: u8 = delimited(1);
-const STREAM_LABELS: u8 = delimited(1);
-const STREAM_ENTRIES: u8 = delimited(2);
-const ENTRY_TIMESTAMP: u8 = delimited(1);
-const ENTRY_LINE: u8 = delimited(2);
-const ENTRY_METADATA: u8 = delimited(3);
-const PAIR_NAME: u8 = delimited(1);
-const PAIR_VALUE: u8 = delimited(2);
-const TIMESTAMP_SECONDS: u8 = varint(1);
-const TIMESTAMP_NANOS: u8 = varint(2);
+const REQUEST_STREAMS: u8 = delimited(push_request::STREAMS);
+const STREAM_LABELS: u8 = delimited(stream_adapter::LABELS);
+const STREAM_ENTRIES: u8 = delimited(stream_adapter::ENTRIES);
+const ENTRY_TIMESTAMP: u8 = delimited(entry_adapter::TIMESTAMP);
+const ENTRY_LINE: u8 = delimited(entry_adapter::LINE);
+const ENTRY_METADATA: u8 = delimited(entry_adapter::STRUCTURED_METADATA);
+const PAIR_NAME: u8 = delimited(label_pair_adapter::NAME);
+const PAIR_VALUE: u8 = delimited(label_pair_adapter::VALUE);
+const TIMESTAMP_SECONDS: u8 = varint(timestamp::SECONDS);
+const TIMESTAMP_NANOS: u8 = varint(timestamp::NANOS);
 
 const NANOSECONDS: i64 = 1_000_000_000;
 

@@ -1,5 +1,4 @@
-//! Parser for received Loki push requests in protobuf. The messages are drawn in `loki_push.rs`,
-//! which writes them.
+//! Parser for received Loki push requests in protobuf. `loki_push.rs` writes them.
 
 use std::borrow::Cow;
 
@@ -7,6 +6,8 @@ use bytes::Bytes;
 
 use super::loki_labels::read_labels;
 use super::wire::{Field, Fields};
+use crate::proto::loki::{entry_adapter, label_pair_adapter, push_request, stream_adapter};
+use crate::proto::timestamp;
 use crate::telemetry::{Labels, LogEntry};
 
 /// A stream of a request.
@@ -60,7 +61,7 @@ pub fn read_loki_push(body: &Bytes, most: usize) -> Result<Vec<PushedStream>, Lo
     let mut streams = Vec::new();
     for field in fields(body) {
         let (number, field) = field?;
-        if number == 1 {
+        if number == push_request::STREAMS {
             reader.room.take()?;
             streams.push(reader.stream(message(field, "a stream is a message")?)?);
         }
@@ -79,8 +80,8 @@ impl<'b> Reader<'b> {
         for field in fields(stream) {
             let (number, field) = field?;
             match number {
-                1 => labels = text(field, "labels are a text")?,
-                2 => {
+                stream_adapter::LABELS => labels = text(field, "labels are a text")?,
+                stream_adapter::ENTRIES => {
                     self.room.take()?;
                     entries.push(self.entry(message(field, "an entry is a message")?)?);
                 }
@@ -95,14 +96,16 @@ impl<'b> Reader<'b> {
         for field in fields(entry) {
             let (number, field) = field?;
             match number {
-                1 => timestamp_ns = timestamp(message(field, "a timestamp is a message")?)?,
-                2 => {
+                entry_adapter::TIMESTAMP => {
+                    timestamp_ns = timestamp(message(field, "a timestamp is a message")?)?
+                }
+                entry_adapter::LINE => {
                     line = match text(field, "a line is a text")? {
                         Cow::Borrowed(line) => self.body.slice_ref(line.as_bytes()),
                         Cow::Owned(line) => line.into(),
                     }
                 }
-                3 => {
+                entry_adapter::STRUCTURED_METADATA => {
                     self.room.take()?;
                     metadata.push(pair(message(field, "metadata are messages")?)?);
                 }
@@ -124,8 +127,8 @@ fn pair(pair: &[u8]) -> Result<(Cow<'_, str>, Cow<'_, str>), LokiRequestError> {
     for field in fields(pair) {
         let (number, field) = field?;
         match number {
-            1 => name = text(field, "the name of metadata is a text")?,
-            2 => value = text(field, "the value of metadata is a text")?,
+            label_pair_adapter::NAME => name = text(field, "the name of metadata is a text")?,
+            label_pair_adapter::VALUE => value = text(field, "the value of metadata is a text")?,
             _ => {}
         }
     }
@@ -140,8 +143,8 @@ fn timestamp(timestamp: &[u8]) -> Result<i64, LokiRequestError> {
     for field in fields(timestamp) {
         let (number, field) = field?;
         let value = match number {
-            1 => &mut seconds,
-            2 => &mut nanos,
+            timestamp::SECONDS => &mut seconds,
+            timestamp::NANOS => &mut nanos,
             _ => continue,
         };
         let integer =

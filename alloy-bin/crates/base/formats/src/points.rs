@@ -15,11 +15,13 @@
 
 use bytes::Bytes;
 
-use crate::protobuf::{delimited, put_bytes, put_varint, zigzag};
+use crate::proto::write_v1::time_series;
+use crate::protobuf::tag::delimited;
+use crate::protobuf::{put_bytes, put_varint, zigzag};
 use crate::remote_write::put_point;
 use crate::snappy::{compress, decompress};
+use crate::split::series_field;
 use crate::wire::{Fields, unzigzag, varint};
-use crate::{is_remote_write_2, split::FIRST_SERIES, split::SECOND_SERIES};
 
 /// The powers of ten that make a whole number of a value with few decimals.
 const SCALES: [f64; 7] = [1.0, 1e1, 1e2, 1e3, 1e4, 1e6, 1e9];
@@ -32,8 +34,6 @@ const VALUE: u8 = 0x80;
 const DIFFERENCE: u8 = 0x40;
 /// The longest run of equal values in one byte.
 const RUN_MAX: u8 = 0x80;
-/// The field of a series that holds a sample, in versions 1.0 and 2.0.
-const SAMPLES: u64 = 2;
 
 /// Packs the points of samples: milliseconds since the Unix epoch, and values.
 pub fn pack_points(points: &[(i64, f64)]) -> Vec<u8> {
@@ -156,7 +156,7 @@ fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
 /// points instead of its own. The result is what the encoder makes of such a batch. Returns `None` if
 /// one of them is damaged, or if they have different numbers of samples.
 pub fn with_points(body: &[u8], packed: &[u8]) -> Option<Bytes> {
-    let series_number = if is_remote_write_2(body) { SECOND_SERIES } else { FIRST_SERIES };
+    let series_number = series_field(body);
     let plain = decompress(body)?;
     let mut points = unpack_points(packed)?.into_iter();
     let (mut message, mut series) = (Vec::with_capacity(plain.len() + plain.len() / 8), Vec::new());
@@ -169,14 +169,14 @@ pub fn with_points(body: &[u8], packed: &[u8]) -> Option<Bytes> {
         series.clear();
         for part in Fields::whole(field.content()?) {
             let part = part?;
-            if part.number == SAMPLES {
+            if part.number == time_series::SAMPLES {
                 let (timestamp_ms, value) = points.next()?;
                 put_point(&mut series, timestamp_ms, value);
             } else {
                 series.extend_from_slice(part.whole);
             }
         }
-        put_bytes(&mut message, delimited(series_number as u8), &series);
+        put_bytes(&mut message, delimited(series_number), &series);
     }
     points.next().is_none().then(|| compress(&message).into())
 }

@@ -28,15 +28,14 @@ use self::elements::{
 use self::preparing::Preparing;
 pub use self::similar::SimilarRequests;
 use self::similar::{Counted, with_differences};
-use crate::is_remote_write_2;
-use crate::protobuf::{delimited, put_bytes, put_varint, varint_len};
+use crate::proto::write_v1::{sample, time_series};
+use crate::protobuf::tag::{delimited, varint};
+use crate::protobuf::{put_bytes, put_varint, varint_len};
 use crate::remote_write::put_point;
 use crate::snappy::decompress;
-use crate::split::{FIRST_SERIES, SECOND_SERIES};
+use crate::split::series_field;
 use crate::wire::Fields;
 
-/// The field of a series that holds a sample, in versions 1.0 and 2.0.
-const SAMPLES: u64 = 2;
 /// The bytes of a value.
 const VALUE_BYTES: usize = 8;
 /// The tag and the bytes of a time between the years 1971 and 2109. Requests with other times cannot be prepared.
@@ -132,7 +131,7 @@ impl PreparedRequest {
 impl Plain {
     /// Decompresses a request. `None`: a series does not have exactly one sample, or a time is out of range.
     fn read(body: &[u8]) -> Option<Self> {
-        let series_number = if is_remote_write_2(body) { SECOND_SERIES } else { FIRST_SERIES };
+        let series_number = series_field(body);
         let (mut plain, mut values, mut times) = (Vec::new(), Vec::new(), Vec::new());
         let mut series = Vec::new();
         for field in Fields::whole(&decompress(body)?) {
@@ -145,11 +144,12 @@ impl Plain {
             let mut value_at = None;
             for part in Fields::whole(field.content()?) {
                 let part = part?;
-                if part.number != SAMPLES {
+                if part.number != time_series::SAMPLES {
                     series.extend_from_slice(part.whole);
                     continue;
                 }
-                let time = Fields::of(part.content()?).flatten().find(|(number, _)| *number == 2);
+                let time =
+                    Fields::of(part.content()?).flatten().find(|(number, _)| *number == sample::TIMESTAMP);
                 let time = time.and_then(|(_, time)| time.integer().ok())? as i64;
                 if value_at.replace(series.len() + 3).is_some() || !is_usual(time) {
                     return None;
@@ -160,7 +160,7 @@ impl Plain {
             }
             let value_at = value_at?;
             let start = plain.len() + 1 + varint_len(series.len() as u64);
-            put_bytes(&mut plain, delimited(series_number as u8), &series);
+            put_bytes(&mut plain, delimited(series_number), &series);
             values.push(start + value_at);
         }
         let has_one_time = times.windows(2).all(|pair| pair[0] == pair[1]);
@@ -261,7 +261,7 @@ fn is_usual(time_ms: i64) -> bool {
 
 /// The tag and the six bytes of a time.
 fn time_bytes(time_ms: i64) -> [u8; TIME_BYTES] {
-    const TAG: u8 = 0x10;
+    const TAG: u8 = varint(sample::TIMESTAMP);
     let mut bytes = [TAG; TIME_BYTES];
     for (index, byte) in bytes[1..].iter_mut().enumerate() {
         let goes_on = if index < TIME_BYTES - 2 { 0x80 } else { 0 };

@@ -3,6 +3,8 @@
 //! Wire format: <https://protobuf.dev/programming-guides/encoding/>. As in proto3, a scalar field
 //! with the value zero is not written.
 
+pub mod tag;
+
 /// Returns the number of bytes that [`put_varint`] writes.
 pub fn varint_len(value: u64) -> usize {
     // Each byte holds seven bits, and zero takes one byte.
@@ -23,23 +25,19 @@ pub fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
 }
 
-/// Returns the tag of a length-delimited field. All our field numbers are below 16, so a tag is one
-/// byte.
+/// Returns [`tag::delimited`] for a number of the type `u8`.
 pub const fn delimited(field: u8) -> u8 {
-    assert!(field < 16);
-    field << 3 | 2
+    tag::delimited(field as u64)
 }
 
-/// Returns the tag of a varint field.
+/// Returns [`tag::varint`] for a number of the type `u8`.
 pub const fn varint(field: u8) -> u8 {
-    assert!(field < 16);
-    field << 3
+    tag::varint(field as u64)
 }
 
-/// Returns the tag of a 64-bit field.
+/// Returns [`tag::fixed64`] for a number of the type `u8`.
 pub const fn fixed64(field: u8) -> u8 {
-    assert!(field < 16);
-    field << 3 | 1
+    tag::fixed64(field as u64)
 }
 
 /// Returns the number of bytes that [`put_bytes`] writes.

@@ -1,15 +1,5 @@
 //! Encodes a sample batch as a piece of a Prometheus remote-write 1.0 request.
 //!
-//! ```text
-//! WriteRequest   { repeated TimeSeries timeseries = 1; repeated MetricMetadata metadata = 3; }
-//! TimeSeries     { repeated Label labels = 1; repeated Sample samples = 2; repeated Exemplar exemplars = 3;
-//!                  repeated Histogram histograms = 4; }
-//! Label          { string name = 1; string value = 2; }
-//! Sample         { double value = 1; int64 timestamp = 2; }
-//! Exemplar       { repeated Label labels = 1; double value = 2; int64 timestamp = 3; }
-//! MetricMetadata { MetricType type = 1; string metric_family_name = 2; string help = 4; string unit = 5; }
-//! ```
-//!
 //! Specification: <https://prometheus.io/docs/specs/prw/remote_write_spec/>, and Prometheus'
 //! `types.proto` for the parts that the specification lacks: exemplars, histograms, metadata.
 //! Histograms with custom bounds are deliberately not supported, because remote-write 1.0 does not
@@ -18,27 +8,29 @@
 pub(super) mod histogram;
 
 use super::protobuf::{
-    bytes_field_len, delimited, double_field_len, fixed64, integer_field_len, put_bytes, put_double,
-    put_integer, put_message, put_varint, varint,
+    bytes_field_len, double_field_len, integer_field_len, put_bytes, put_double, put_integer, put_message,
+    put_varint,
 };
+use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series, write_request};
+use crate::protobuf::tag::{delimited, fixed64, varint};
 use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, Exemplar, Labels, Metadata, Sample};
 
-pub(super) const REQUEST_TIMESERIES: u8 = delimited(1);
-const SERIES_LABELS: u8 = delimited(1);
-const SERIES_SAMPLES: u8 = delimited(2);
-const LABEL_NAME: u8 = delimited(1);
-const LABEL_VALUE: u8 = delimited(2);
-pub(super) const SERIES_EXEMPLARS: u8 = delimited(3);
-const EXEMPLAR_VALUE: u8 = fixed64(2);
-const EXEMPLAR_TIMESTAMP: u8 = varint(3);
-pub(super) const SERIES_HISTOGRAMS: u8 = delimited(4);
-const REQUEST_METADATA: u8 = delimited(3);
-const METADATA_TYPE: u8 = varint(1);
-const METADATA_FAMILY: u8 = delimited(2);
-const METADATA_HELP: u8 = delimited(4);
-const METADATA_UNIT: u8 = delimited(5);
-const SAMPLE_VALUE: u8 = fixed64(1);
-const SAMPLE_TIMESTAMP: u8 = varint(2);
+pub(super) const REQUEST_TIMESERIES: u8 = delimited(write_request::TIMESERIES);
+const SERIES_LABELS: u8 = delimited(time_series::LABELS);
+const SERIES_SAMPLES: u8 = delimited(time_series::SAMPLES);
+const LABEL_NAME: u8 = delimited(label::NAME);
+const LABEL_VALUE: u8 = delimited(label::VALUE);
+pub(super) const SERIES_EXEMPLARS: u8 = delimited(time_series::EXEMPLARS);
+const EXEMPLAR_VALUE: u8 = fixed64(exemplar::VALUE);
+const EXEMPLAR_TIMESTAMP: u8 = varint(exemplar::TIMESTAMP);
+pub(super) const SERIES_HISTOGRAMS: u8 = delimited(time_series::HISTOGRAMS);
+const REQUEST_METADATA: u8 = delimited(write_request::METADATA);
+const METADATA_TYPE: u8 = varint(metric_metadata::TYPE);
+const METADATA_FAMILY: u8 = delimited(metric_metadata::METRIC_FAMILY_NAME);
+const METADATA_HELP: u8 = delimited(metric_metadata::HELP);
+const METADATA_UNIT: u8 = delimited(metric_metadata::UNIT);
+const SAMPLE_VALUE: u8 = fixed64(sample::VALUE);
+const SAMPLE_TIMESTAMP: u8 = varint(sample::TIMESTAMP);
 
 /// The headers of a remote-write request whose body is one raw snappy block.
 pub const REMOTE_WRITE_HEADERS: [(&str, &str); 3] = [

@@ -1,13 +1,5 @@
 //! Encodes a sample batch as a complete remote-write 2.0 request with its own table of strings.
 //!
-//! ```text
-//! Request    { repeated string symbols = 4; repeated TimeSeries timeseries = 5; }
-//! TimeSeries { repeated uint32 labels_refs = 1; repeated Sample samples = 2; repeated Histogram histograms = 3;
-//!              repeated Exemplar exemplars = 4; Metadata metadata = 5; int64 created_timestamp = 6; }
-//! Exemplar   { repeated uint32 labels_refs = 1; double value = 2; int64 timestamp = 3; }
-//! Metadata   { MetricType type = 1; uint32 help_ref = 3; uint32 unit_ref = 4; }
-//! ```
-//!
 //! Samples and histograms are encoded as in 1.0. The first symbol is the empty string. The table is
 //! written before the series, because some receivers resolve references while they read.
 //! Specification: <https://prometheus.io/docs/specs/prw/remote_write_spec_2_0/>. Created timestamps
@@ -18,25 +10,25 @@ mod symbols;
 
 use std::collections::HashMap;
 
-use super::protobuf::{
-    bytes_field_len, delimited, fixed64, put_bytes, put_double, put_integer, put_message, put_varint, varint,
-};
+use super::protobuf::{bytes_field_len, put_bytes, put_double, put_integer, put_message, put_varint};
 use super::remote_write::{Sends, histogram, put_sample, sample_field_len};
+use crate::proto::write_v2::{exemplar, metadata, request, time_series};
+use crate::protobuf::tag::{delimited, fixed64, varint};
 use crate::telemetry::{Exemplar, Labels, LabelsRef, Metadata, MetricType, Sample};
 pub use join::{is_remote_write_2, join_remote_write_2, older_remote_write};
 use symbols::Symbols;
 
-const REQUEST_TIMESERIES: u8 = delimited(5);
-const SERIES_LABELS: u8 = delimited(1);
-const SERIES_HISTOGRAMS: u8 = delimited(3);
-const SERIES_EXEMPLARS: u8 = delimited(4);
-const SERIES_METADATA: u8 = delimited(5);
-const EXEMPLAR_LABELS: u8 = delimited(1);
-const EXEMPLAR_VALUE: u8 = fixed64(2);
-const EXEMPLAR_TIMESTAMP: u8 = varint(3);
-const METADATA_TYPE: u8 = varint(1);
-const METADATA_HELP: u8 = varint(3);
-const METADATA_UNIT: u8 = varint(4);
+const REQUEST_TIMESERIES: u8 = delimited(request::TIMESERIES);
+const SERIES_LABELS: u8 = delimited(time_series::LABELS_REFS);
+const SERIES_HISTOGRAMS: u8 = delimited(time_series::HISTOGRAMS);
+const SERIES_EXEMPLARS: u8 = delimited(time_series::EXEMPLARS);
+const SERIES_METADATA: u8 = delimited(time_series::METADATA);
+const EXEMPLAR_LABELS: u8 = delimited(exemplar::LABELS_REFS);
+const EXEMPLAR_VALUE: u8 = fixed64(exemplar::VALUE);
+const EXEMPLAR_TIMESTAMP: u8 = varint(exemplar::TIMESTAMP);
+const METADATA_TYPE: u8 = varint(metadata::TYPE);
+const METADATA_HELP: u8 = varint(metadata::HELP_REF);
+const METADATA_UNIT: u8 = varint(metadata::UNIT_REF);
 
 /// The headers of a remote-write 2.0 request whose body is one raw snappy block.
 pub const REMOTE_WRITE_2_HEADERS: [(&str, &str); 3] = [

@@ -1,5 +1,5 @@
-//! Parser for received remote-write requests. The messages are drawn in `remote_write.rs` (1.0) and
-//! `remote_write_2.rs` (2.0), which write them.
+//! Parser for received remote-write requests. `remote_write.rs` (1.0) and `remote_write_2.rs` (2.0) write
+//! them.
 
 mod series;
 
@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 
 use self::series::{Apart, Family, Series};
 use super::wire::{Fault, Fields};
+use crate::proto::{write_v1::write_request, write_v2::request};
 use crate::telemetry::{Extras, Labels, SampleBatch};
 
 /// The version of a request.
@@ -106,13 +107,13 @@ struct Reader<'b> {
 impl<'b> Reader<'b> {
     fn read(&mut self, plain: &'b [u8]) -> Result<(), RemoteWriteError> {
         let (symbols, series) = match self.version {
-            RemoteWriteVersion::First => (0, 1),
-            RemoteWriteVersion::Second => (4, 5),
+            RemoteWriteVersion::First => (None, write_request::TIMESERIES),
+            RemoteWriteVersion::Second => (Some(request::SYMBOLS), request::TIMESERIES),
         };
         // The table of symbols may be anywhere in the message.
         for field in Fields::of(plain) {
             let (number, field) = field?;
-            if number == symbols {
+            if Some(number) == symbols {
                 self.take(size_of::<&[u8]>())?;
                 self.symbols.push(field.bytes()?);
             }
@@ -121,7 +122,7 @@ impl<'b> Reader<'b> {
             let (number, field) = field?;
             match (self.version, number) {
                 (_, number) if number == series => self.series(field.bytes()?)?,
-                (RemoteWriteVersion::First, 3) if self.with_metadata => {
+                (RemoteWriteVersion::First, write_request::METADATA) if self.with_metadata => {
                     let metadata = field.bytes()?;
                     self.take(metadata.len() + EXTRA_BYTES)?;
                     self.batches[0].add_metadata(series::metadata(metadata)?);

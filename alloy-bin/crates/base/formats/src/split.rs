@@ -2,9 +2,13 @@
 
 use bytes::Bytes;
 
-use super::protobuf::{delimited, put_bytes};
+use super::protobuf::put_bytes;
 use super::snappy::{compress, decompress};
 use super::wire::Fields;
+use crate::is_remote_write_2;
+use crate::proto::write_v1::{time_series, write_request};
+use crate::proto::{loki, write_v2};
+use crate::protobuf::tag::delimited;
 
 /// A compressed request that is complete by itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,12 +19,12 @@ pub struct Part {
     pub items: u32,
 }
 
-/// The numbers of top-level fields. `FIRST_SERIES` is a series of remote-write 1.0, and also a
-/// stream of a Loki push. Remote-write 2.0 has strings that all series share, and a different
-/// number for series.
-pub(super) const FIRST_SERIES: u64 = 1;
-const SYMBOLS: u64 = 4;
-pub(super) const SECOND_SERIES: u64 = 5;
+// A Loki push is split like a request of remote write 1.0, whose numbers it has.
+const _: () = assert!(
+    loki::push_request::STREAMS == write_request::TIMESERIES
+        && loki::stream_adapter::LABELS == time_series::LABELS
+        && loki::stream_adapter::ENTRIES == time_series::SAMPLES
+);
 
 /// Splits a compressed request (remote-write 1.0 or 2.0, or a Loki push) between two series. If
 /// there is only one series, 1.0 requests and Loki pushes are split between two of its items. The
@@ -32,12 +36,12 @@ pub fn split(block: &[u8]) -> Option<[Part; 2]> {
     for field in Fields::whole(&plain) {
         let field = field?;
         match field.number {
-            SYMBOLS => shared.extend_from_slice(field.whole),
+            write_v2::request::SYMBOLS => shared.extend_from_slice(field.whole),
             _ => elements.push(field),
         }
     }
     if let [only] = elements.as_slice() {
-        return (only.number == FIRST_SERIES)
+        return (only.number == write_request::TIMESERIES)
             .then(|| split_series(only.content().unwrap_or_default()))
             .flatten();
     }
@@ -54,16 +58,20 @@ pub fn split(block: &[u8]) -> Option<[Part; 2]> {
     }))
 }
 
+/// Returns the number of the field with the series of a compressed remote-write request, 1.0 or 2.0.
+pub(super) fn series_field(block: &[u8]) -> u64 {
+    if is_remote_write_2(block) { write_v2::request::TIMESERIES } else { write_request::TIMESERIES }
+}
+
 /// Splits a series of remote-write 1.0 or a stream. Both halves get its labels; fields that are
 /// neither labels nor items go to the first half only.
 fn split_series(series: &[u8]) -> Option<[Part; 2]> {
-    const LABELS: u64 = 1;
     let (mut labels, mut others, mut items) = (Vec::new(), Vec::new(), Vec::new());
     for field in Fields::whole(series) {
         let field = field?;
         match field.number {
-            LABELS => labels.extend_from_slice(field.whole),
-            number if is_item(FIRST_SERIES, number) => items.push(field.whole),
+            time_series::LABELS => labels.extend_from_slice(field.whole),
+            number if is_item(write_request::TIMESERIES, number) => items.push(field.whole),
             _ => others.extend_from_slice(field.whole),
         }
     }
@@ -74,7 +82,7 @@ fn split_series(series: &[u8]) -> Option<[Part; 2]> {
     Some([(left, others), (right, Vec::new())].map(|(half, others)| {
         let series = [labels.as_slice(), &half.concat(), &others].concat();
         let mut plain = Vec::with_capacity(series.len() + 8);
-        put_bytes(&mut plain, delimited(FIRST_SERIES as u8), &series);
+        put_bytes(&mut plain, delimited(write_request::TIMESERIES), &series);
         Part { body: compress(&plain).into(), items: half.len() as u32 }
     }))
 }
@@ -86,8 +94,10 @@ fn items(number: u64, element: &[u8]) -> u32 {
 
 fn is_item(element: u64, field: u64) -> bool {
     match element {
-        FIRST_SERIES => field == 2 || field == 4,
-        SECOND_SERIES => field == 2 || field == 3,
+        write_request::TIMESERIES => matches!(field, time_series::SAMPLES | time_series::HISTOGRAMS),
+        write_v2::request::TIMESERIES => {
+            matches!(field, write_v2::time_series::SAMPLES | write_v2::time_series::HISTOGRAMS)
+        }
         _ => false,
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! Wire format: <https://protobuf.dev/programming-guides/encoding/>.
 
+use crate::proto::map_entry;
+use crate::protobuf::tag::{I32, I64, LEN, VARINT, delimited};
+
 /// An error: the bytes at which it was found, and a description of the value that was expected.
 pub type Fault<'b> = (&'b [u8], &'static str);
 
@@ -65,11 +68,11 @@ impl<'b> Fields<'b> {
     fn field(&mut self) -> Result<(u64, Field<'b>), Fault<'b>> {
         let start = self.rest;
         let tag = varint(&mut self.rest)?;
-        let field = match tag & 7 {
-            0 => Field::Varint(varint(&mut self.rest)?),
-            1 => Field::Fixed64(u64::from_le_bytes(fixed(&mut self.rest)?)),
-            2 => Field::Bytes(delimited_message(&mut self.rest)?),
-            5 => Field::Fixed32(u32::from_le_bytes(fixed(&mut self.rest)?)),
+        let field = match (tag & 7) as u8 {
+            VARINT => Field::Varint(varint(&mut self.rest)?),
+            I64 => Field::Fixed64(u64::from_le_bytes(fixed(&mut self.rest)?)),
+            LEN => Field::Bytes(delimited_message(&mut self.rest)?),
+            I32 => Field::Fixed32(u32::from_le_bytes(fixed(&mut self.rest)?)),
             _ => return Err((start, "a field's tag")),
         };
         if tag >> 3 == 0 { Err((start, "a field's number")) } else { Ok((tag >> 3, field)) }
@@ -151,8 +154,8 @@ impl<'b> Field<'b> {
 /// the name and the value of an attribute. In protobuf the last one of several fields is the valid one.
 #[inline]
 pub fn pair(message: &[u8]) -> (&[u8], &[u8]) {
-    if let Some((first, rest)) = short_field(message, 1 << 3 | 2)
-        && let Some((second, [])) = short_field(rest, 2 << 3 | 2)
+    if let Some((first, rest)) = short_field(message, delimited(map_entry::KEY))
+        && let Some((second, [])) = short_field(rest, delimited(map_entry::VALUE))
     {
         return (first, second);
     }
@@ -163,8 +166,8 @@ fn long_pair(message: &[u8]) -> (&[u8], &[u8]) {
     let mut pair = (&[][..], &[][..]);
     for field in Fields::of(message).flatten() {
         match field {
-            (1, Field::Bytes(bytes)) => pair.0 = bytes,
-            (2, Field::Bytes(bytes)) => pair.1 = bytes,
+            (map_entry::KEY, Field::Bytes(bytes)) => pair.0 = bytes,
+            (map_entry::VALUE, Field::Bytes(bytes)) => pair.1 = bytes,
             _ => {}
         }
     }

@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use super::content::Content;
 use super::loki::pairs;
 use super::value::{Value, all, attributes, text};
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_message, put_varint, varint};
+use alloy_formats::proto::otlp::{any_value, array_value, key_value, key_value_list};
+use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
+use alloy_formats::protobuf::{put_bytes, put_message, put_varint};
 use alloy_formats::wire::pair;
 
 /// The encoded value of an attribute: an `AnyValue` message.
@@ -32,14 +34,14 @@ impl<'b> AnyValue<'b> {
     pub fn of(value: Scalar<'_>) -> AnyValue<'static> {
         let mut out = Vec::new();
         match value {
-            Scalar::Text(text) => put_bytes(&mut out, delimited(1), text.as_bytes()),
-            Scalar::Bool(value) => out.extend([varint(2), u8::from(value)]),
+            Scalar::Text(text) => put_bytes(&mut out, delimited(any_value::STRING_VALUE), text.as_bytes()),
+            Scalar::Bool(value) => out.extend([varint(any_value::BOOL_VALUE), u8::from(value)]),
             Scalar::Int(value) => {
-                out.push(varint(3));
+                out.push(varint(any_value::INT_VALUE));
                 put_varint(&mut out, value as u64);
             }
             Scalar::Double(value) => {
-                out.push(fixed64(4));
+                out.push(fixed64(any_value::DOUBLE_VALUE));
                 out.extend(value.to_le_bytes());
             }
             Scalar::Other => {}
@@ -55,15 +57,15 @@ impl<'b> AnyValue<'b> {
     /// Encodes binary data.
     pub fn bytes(bytes: &[u8]) -> AnyValue<'static> {
         let mut out = Vec::new();
-        put_bytes(&mut out, delimited(7), bytes);
+        put_bytes(&mut out, delimited(any_value::BYTES_VALUE), bytes);
         AnyValue(out.into())
     }
 
     /// Encodes a list.
     pub fn list<'v>(members: impl IntoIterator<Item = AnyValue<'v>>) -> AnyValue<'static> {
         let mut out = Vec::new();
-        put_message(&mut out, delimited(5), 0, |out| {
-            members.into_iter().for_each(|member| put_bytes(out, delimited(1), &member.0));
+        put_message(&mut out, delimited(any_value::ARRAY_VALUE), 0, |out| {
+            members.into_iter().for_each(|member| put_bytes(out, delimited(array_value::VALUES), &member.0));
         });
         AnyValue(out.into())
     }
@@ -71,8 +73,10 @@ impl<'b> AnyValue<'b> {
     /// Encodes an object.
     pub fn object<'v>(members: impl IntoIterator<Item = (&'v str, AnyValue<'v>)>) -> AnyValue<'static> {
         let mut out = Vec::new();
-        put_message(&mut out, delimited(6), 0, |out| {
-            members.into_iter().for_each(|(name, value)| put_pair(out, delimited(1), name, &value));
+        put_message(&mut out, delimited(any_value::KVLIST_VALUE), 0, |out| {
+            members
+                .into_iter()
+                .for_each(|(name, value)| put_pair(out, delimited(key_value_list::VALUES), name, &value));
         });
         AnyValue(out.into())
     }
@@ -147,7 +151,7 @@ fn is_same(one: Value<'_>, other: Value<'_>) -> bool {
         }
         (Value::Object(one), Value::Object(other)) => {
             let sorted = |object| {
-                let mut members: Vec<_> = attributes(object, 1).collect();
+                let mut members: Vec<_> = attributes(object, key_value_list::VALUES).collect();
                 members.sort_by_key(|(name, _)| *name);
                 members
             };
@@ -277,8 +281,8 @@ pub(super) fn put_pair(out: &mut Vec<u8>, tag: u8, name: &str, value: &AnyValue<
 
 fn put_pair_bytes(out: &mut Vec<u8>, tag: u8, name: &[u8], value: &AnyValue<'_>) {
     put_message(out, tag, name.len() + value.0.len() + 4, |out| {
-        put_bytes(out, delimited(1), name);
-        put_bytes(out, delimited(2), &value.0);
+        put_bytes(out, delimited(key_value::KEY), name);
+        put_bytes(out, delimited(key_value::VALUE), &value.0);
     });
 }
 

@@ -1,7 +1,13 @@
 //! Writes new messages, for components that make metrics or logs of other data.
 
 use super::attributes::{AnyValue, put_pair};
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_message, put_varint, varint, zigzag};
+use alloy_formats::proto::otlp::{
+    any_value, buckets, data_point, data_point_flags, exemplar, exponential_point, export_request,
+    histogram_point, log_record, metric, metric_data, number_point, resource, resource_items, scope,
+    scope_items, summary_point, temporality, value_at_quantile,
+};
+use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
+use alloy_formats::protobuf::{put_bytes, put_message, put_varint, zigzag};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 
 /// The attributes of something new.
@@ -164,24 +170,24 @@ pub struct NewExemplar<'m> {
 pub fn new_otlp_metrics(resources: &[NewResource<'_>]) -> OtlpBatch {
     let (mut out, mut items) = (Vec::new(), 0);
     for resource in resources {
-        put_message(&mut out, delimited(1), 1 << 14, |out| {
+        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
             if !resource.attributes.is_empty() {
-                put_message(out, delimited(1), 200, |out| {
-                    put_attributes(out, delimited(1), &resource.attributes)
+                put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+                    put_attributes(out, delimited(resource::ATTRIBUTES), &resource.attributes)
                 });
             }
             for scope in &resource.scopes {
-                put_message(out, delimited(2), 1 << 14, |out| {
-                    put_message(out, delimited(1), 100, |out| {
-                        put_text(out, delimited(1), scope.name);
-                        put_text(out, delimited(2), scope.version);
-                        put_attributes(out, delimited(3), &scope.attributes);
+                put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
+                    put_message(out, delimited(scope_items::SCOPE), 100, |out| {
+                        put_text(out, delimited(scope::NAME), scope.name);
+                        put_text(out, delimited(scope::VERSION), scope.version);
+                        put_attributes(out, delimited(scope::ATTRIBUTES), &scope.attributes);
                     });
                     for metric in &scope.metrics {
                         items += metric.points.len() as u32;
-                        put_message(out, delimited(2), 200, |out| put_metric(out, metric));
+                        put_message(out, delimited(scope_items::ITEMS), 200, |out| put_metric(out, metric));
                     }
-                    put_text(out, delimited(3), scope.schema_url);
+                    put_text(out, delimited(scope_items::SCHEMA_URL), scope.schema_url);
                 });
             }
         });
@@ -201,15 +207,15 @@ pub struct NewRecord<'m> {
 /// Returns a message with these log records, which were made at the given time.
 pub fn new_otlp_logs(records: &[NewRecord<'_>], observed_ns: u64) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(&mut out, delimited(1), 1 << 14, |out| {
-        put_message(out, delimited(2), 1 << 14, |out| {
+    put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
+        put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
             for record in records {
-                put_message(out, delimited(2), record.body.len() + 100, |out| {
-                    put_message(out, delimited(5), record.body.len() + 4, |out| {
-                        put_bytes(out, delimited(1), record.body.as_bytes());
+                put_message(out, delimited(scope_items::ITEMS), record.body.len() + 100, |out| {
+                    put_message(out, delimited(log_record::BODY), record.body.len() + 4, |out| {
+                        put_bytes(out, delimited(any_value::STRING_VALUE), record.body.as_bytes());
                     });
-                    put_attributes(out, delimited(6), &record.attributes);
-                    put_count(out, 11, observed_ns);
+                    put_attributes(out, delimited(log_record::ATTRIBUTES), &record.attributes);
+                    put_count(out, log_record::OBSERVED_TIME_UNIX_NANO, observed_ns);
                 });
             }
         });
@@ -228,71 +234,78 @@ pub(super) fn put_text(out: &mut Vec<u8>, tag: u8, text: &str) {
 }
 
 /// Writes a field of eight bytes, even if it is zero.
-fn put_fixed(out: &mut Vec<u8>, field: u8, bits: u64) {
+fn put_fixed(out: &mut Vec<u8>, field: u64, bits: u64) {
     out.push(fixed64(field));
     out.extend_from_slice(&bits.to_le_bytes());
 }
 
 /// Writes a field of eight bytes unless it is zero.
-fn put_count(out: &mut Vec<u8>, field: u8, count: u64) {
+fn put_count(out: &mut Vec<u8>, field: u64, count: u64) {
     if count != 0 {
         put_fixed(out, field, count);
     }
 }
 
 fn put_metric(out: &mut Vec<u8>, metric: &NewMetric<'_>) {
-    put_text(out, delimited(1), metric.name);
-    put_text(out, delimited(2), metric.description);
-    put_text(out, delimited(3), metric.unit);
+    put_text(out, delimited(metric::NAME), metric.name);
+    put_text(out, delimited(metric::DESCRIPTION), metric.description);
+    put_text(out, delimited(metric::UNIT), metric.unit);
     let (field, is_delta) = match metric.kind {
-        MetricKind::Gauge => (5, None),
-        MetricKind::Sum { is_delta, .. } => (7, Some(is_delta)),
-        MetricKind::Histogram { is_delta } => (9, Some(is_delta)),
-        MetricKind::ExponentialHistogram { is_delta } => (10, Some(is_delta)),
-        MetricKind::Summary => (11, None),
+        MetricKind::Gauge => (metric::GAUGE, None),
+        MetricKind::Sum { is_delta, .. } => (metric::SUM, Some(is_delta)),
+        MetricKind::Histogram { is_delta } => (metric::HISTOGRAM, Some(is_delta)),
+        MetricKind::ExponentialHistogram { is_delta } => (metric::EXPONENTIAL_HISTOGRAM, Some(is_delta)),
+        MetricKind::Summary => (metric::SUMMARY, None),
     };
     put_message(out, delimited(field), 100 * metric.points.len(), |out| {
         for point in &metric.points {
-            put_message(out, delimited(1), 100, |out| put_point(out, point));
+            put_message(out, delimited(metric_data::DATA_POINTS), 100, |out| put_point(out, point));
         }
         if let Some(is_delta) = is_delta {
-            out.extend([varint(2), if is_delta { 1 } else { 2 }]);
+            let temporality = if is_delta { temporality::DELTA } else { temporality::CUMULATIVE };
+            out.extend([varint(metric_data::AGGREGATION_TEMPORALITY), temporality as u8]);
         }
         if matches!(metric.kind, MetricKind::Sum { is_monotonic: true, .. }) {
-            out.extend([varint(3), 1]);
+            out.extend([varint(metric_data::IS_MONOTONIC), 1]);
         }
     });
-    put_attributes(out, delimited(12), &metric.metadata);
+    put_attributes(out, delimited(metric::METADATA), &metric.metadata);
 }
 
 fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
     let (attributes_at, exemplars_at, flags_at) = match point.value {
-        NewValue::Histogram { .. } => (9, Some(8), 10),
-        NewValue::Exponential(_) => (1, Some(11), 10),
-        NewValue::Summary { .. } => (7, None, 8),
-        NewValue::Double(_) | NewValue::Int(_) => (7, Some(5), 8),
+        NewValue::Histogram { .. } => {
+            (histogram_point::ATTRIBUTES, Some(histogram_point::EXEMPLARS), histogram_point::FLAGS)
+        }
+        NewValue::Exponential(_) => {
+            (exponential_point::ATTRIBUTES, Some(exponential_point::EXEMPLARS), exponential_point::FLAGS)
+        }
+        NewValue::Summary { .. } => (summary_point::ATTRIBUTES, None, summary_point::FLAGS),
+        NewValue::Double(_) | NewValue::Int(_) => {
+            (number_point::ATTRIBUTES, Some(number_point::EXEMPLARS), number_point::FLAGS)
+        }
     };
-    put_count(out, 2, point.start_ns);
-    put_count(out, 3, point.time_ns);
+    put_count(out, data_point::START_TIME_UNIX_NANO, point.start_ns);
+    put_count(out, data_point::TIME_UNIX_NANO, point.time_ns);
     match &point.value {
         NewValue::Double(_) | NewValue::Int(_) if point.is_end => {}
-        NewValue::Double(value) => put_fixed(out, 4, value.to_bits()),
-        NewValue::Int(value) => put_fixed(out, 6, *value as u64),
+        NewValue::Double(value) => put_fixed(out, number_point::AS_DOUBLE, value.to_bits()),
+        NewValue::Int(value) => put_fixed(out, number_point::AS_INT, *value as u64),
         NewValue::Histogram { count, sum, bounds, counts, range } => {
-            put_count(out, 4, *count);
-            sum.iter().for_each(|sum| put_fixed(out, 5, sum.to_bits()));
-            put_packed(out, 6, counts.iter().copied());
-            put_packed(out, 7, bounds.iter().map(|bound| bound.to_bits()));
-            put_range(out, 11, *range);
+            put_count(out, data_point::COUNT, *count);
+            sum.iter().for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
+            put_packed(out, histogram_point::BUCKET_COUNTS, counts.iter().copied());
+            put_packed(out, histogram_point::EXPLICIT_BOUNDS, bounds.iter().map(|bound| bound.to_bits()));
+            put_range(out, [histogram_point::MIN, histogram_point::MAX], *range);
         }
         NewValue::Exponential(value) => put_exponential(out, value),
         NewValue::Summary { count, sum, quantiles } => {
-            put_count(out, 4, *count);
-            put_count(out, 5, sum.to_bits());
+            put_count(out, data_point::COUNT, *count);
+            put_count(out, data_point::SUM, sum.to_bits());
             for (quantile, value) in quantiles {
-                put_message(out, delimited(6), 18, |out| {
-                    put_count(out, 1, quantile.to_bits());
-                    put_count(out, 2, value.to_bits());
+                put_message(out, delimited(summary_point::QUANTILE_VALUES), 18, |out| {
+                    put_count(out, value_at_quantile::QUANTILE, quantile.to_bits());
+                    put_count(out, value_at_quantile::VALUE, value.to_bits());
                 });
             }
         }
@@ -300,55 +313,59 @@ fn put_point(out: &mut Vec<u8>, point: &NewPoint<'_>) {
     put_attributes(out, delimited(attributes_at), &point.attributes);
     for exemplar in exemplars_at.iter().flat_map(|_| &point.exemplars) {
         put_message(out, delimited(exemplars_at.unwrap_or_default()), 80, |out| {
-            put_count(out, 2, exemplar.time_ns);
-            put_fixed(out, 3, exemplar.value.to_bits());
-            for (field, id) in [(4, &exemplar.span_id), (5, &exemplar.trace_id)] {
+            put_count(out, exemplar::TIME_UNIX_NANO, exemplar.time_ns);
+            put_fixed(out, exemplar::AS_DOUBLE, exemplar.value.to_bits());
+            for (field, id) in
+                [(exemplar::SPAN_ID, &exemplar.span_id), (exemplar::TRACE_ID, &exemplar.trace_id)]
+            {
                 if !id.is_empty() {
                     put_bytes(out, delimited(field), id);
                 }
             }
-            put_attributes(out, delimited(7), &exemplar.attributes);
+            put_attributes(out, delimited(exemplar::FILTERED_ATTRIBUTES), &exemplar.attributes);
         });
     }
     if point.is_end {
-        out.extend([varint(flags_at), 1]);
+        out.extend([varint(flags_at), data_point_flags::NO_RECORDED_VALUE as u8]);
     }
 }
 
 fn put_exponential(out: &mut Vec<u8>, value: &ExponentialValue) {
-    put_count(out, 4, value.count);
-    value.sum.iter().for_each(|sum| put_fixed(out, 5, sum.to_bits()));
+    put_count(out, data_point::COUNT, value.count);
+    value.sum.iter().for_each(|sum| put_fixed(out, data_point::SUM, sum.to_bits()));
     if value.scale != 0 {
-        out.push(varint(6));
+        out.push(varint(exponential_point::SCALE));
         put_varint(out, zigzag(value.scale.into()));
     }
-    put_count(out, 7, value.zero_count);
-    for (field, (offset, counts)) in [(8, &value.positive), (9, &value.negative)] {
+    put_count(out, exponential_point::ZERO_COUNT, value.zero_count);
+    for (field, (offset, counts)) in
+        [(exponential_point::POSITIVE, &value.positive), (exponential_point::NEGATIVE, &value.negative)]
+    {
         if counts.is_empty() {
             continue;
         }
         put_message(out, delimited(field), counts.len() + 8, |out| {
             if *offset != 0 {
-                out.push(varint(1));
+                out.push(varint(buckets::OFFSET));
                 put_varint(out, zigzag((*offset).into()));
             }
-            put_message(out, delimited(2), counts.len(), |out| {
+            put_message(out, delimited(buckets::BUCKET_COUNTS), counts.len(), |out| {
                 counts.iter().for_each(|count| put_varint(out, *count));
             });
         });
     }
-    put_range(out, 12, value.range);
-    put_count(out, 14, value.zero_threshold.to_bits());
+    put_range(out, [exponential_point::MIN, exponential_point::MAX], value.range);
+    put_count(out, exponential_point::ZERO_THRESHOLD, value.zero_threshold.to_bits());
 }
 
-fn put_range(out: &mut Vec<u8>, field: u8, range: Option<(f64, f64)>) {
+fn put_range(out: &mut Vec<u8>, [min_at, max_at]: [u64; 2], range: Option<(f64, f64)>) {
     if let Some((min, max)) = range {
-        put_fixed(out, field, min.to_bits());
-        put_fixed(out, field + 1, max.to_bits());
+        put_fixed(out, min_at, min.to_bits());
+        put_fixed(out, max_at, max.to_bits());
     }
 }
 
-fn put_packed(out: &mut Vec<u8>, field: u8, values: impl ExactSizeIterator<Item = u64>) {
+fn put_packed(out: &mut Vec<u8>, field: u64, values: impl ExactSizeIterator<Item = u64>) {
     if values.len() > 0 {
         put_message(out, delimited(field), 8 * values.len(), |out| {
             values.for_each(|value| out.extend_from_slice(&value.to_le_bytes()));

@@ -4,9 +4,14 @@
 use std::borrow::Cow;
 
 use super::attributes::{Attributes, read_attributes};
-use super::item::{OtlpItem, TRACE_STATE};
+use super::item::OtlpItem;
 use super::value::{all, fields, last, text};
-use alloy_formats::protobuf::{delimited, put_bytes, put_message};
+use alloy_formats::proto::otlp::{
+    exponential_point, export_request, histogram_point, log_record, metric, metric_data, number_point,
+    resource, resource_items, scope_items, span, summary_point,
+};
+use alloy_formats::protobuf::tag::delimited;
+use alloy_formats::protobuf::{put_bytes, put_message};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields, WholeField};
 
@@ -40,7 +45,7 @@ pub fn edit_otlp(batch: &OtlpBatch, editor: &mut impl OtlpEditor) -> OtlpBatch {
     let mut out = Vec::with_capacity(batch.body.len() + batch.body.len() / 8);
     for WholeField { number, whole, value } in Fields::whole(&batch.body).flatten() {
         match (number, value) {
-            (1, Field::Bytes(resource)) => edit.resource(resource, &mut out),
+            (export_request::RESOURCES, Field::Bytes(resource)) => edit.resource(resource, &mut out),
             _ => out.extend_from_slice(whole),
         }
     }
@@ -53,16 +58,16 @@ pub fn edit_otlp(batch: &OtlpBatch, editor: &mut impl OtlpEditor) -> OtlpBatch {
 
 /// Calls `look` for every resource.
 pub fn for_each_otlp_resource(batch: &OtlpBatch, mut look: impl FnMut(&OtlpResource<'_>)) {
-    all(&batch.body, 1).for_each(|message| look(&resource_of(message)));
+    all(&batch.body, export_request::RESOURCES).for_each(|message| look(&resource_of(message)));
 }
 
 /// Calls `look` for every span, log record or data point.
 pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, '_>)) {
-    for message in all(&batch.body, 1) {
+    for message in all(&batch.body, export_request::RESOURCES) {
         let resource = resource_of(message);
-        for scope_items in all(message, 2) {
-            let scope = last(scope_items, 1);
-            for inner in all(scope_items, 2) {
+        for scope_items in all(message, resource_items::SCOPES) {
+            let scope = last(scope_items, scope_items::SCOPE);
+            for inner in all(scope_items, scope_items::ITEMS) {
                 let mut look_at = |bytes, metric, number| {
                     let attributes = read_attributes(bytes, number);
                     let (resource, signal) = (&resource.attributes, batch.signal);
@@ -70,12 +75,13 @@ pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, 
                     look(&OtlpItem { attributes, resource, signal, scope, metric, bytes, new_trace_state });
                 };
                 match batch.signal {
-                    Signal::Logs => look_at(inner, &[][..], 6),
-                    Signal::Traces => look_at(inner, &[], 9),
+                    Signal::Logs => look_at(inner, &[][..], log_record::ATTRIBUTES),
+                    Signal::Traces => look_at(inner, &[], span::ATTRIBUTES),
                     Signal::Metrics => {
                         for (number, data) in fields(inner) {
                             if let (Some(attributes_at), Field::Bytes(data)) = (attributes_at(number), data) {
-                                all(data, 1).for_each(|point| look_at(point, inner, attributes_at.into()));
+                                all(data, metric_data::DATA_POINTS)
+                                    .for_each(|point| look_at(point, inner, attributes_at));
                             }
                         }
                     }
@@ -87,11 +93,12 @@ pub fn for_each_otlp_item(batch: &OtlpBatch, mut look: impl FnMut(&OtlpItem<'_, 
 
 /// Returns the number of the field that contains the attributes of a metric's data points, or `None`
 /// if `data` is not the number of a field with data points.
-fn attributes_at(data: u64) -> Option<u8> {
+fn attributes_at(data: u64) -> Option<u64> {
     match data {
-        5 | 7 | 11 => Some(7),
-        9 => Some(9),
-        10 => Some(1),
+        metric::GAUGE | metric::SUM => Some(number_point::ATTRIBUTES),
+        metric::SUMMARY => Some(summary_point::ATTRIBUTES),
+        metric::HISTOGRAM => Some(histogram_point::ATTRIBUTES),
+        metric::EXPONENTIAL_HISTOGRAM => Some(exponential_point::ATTRIBUTES),
         _ => None,
     }
 }
@@ -99,8 +106,10 @@ fn attributes_at(data: u64) -> Option<u8> {
 /// Returns the resource of a `ResourceSpans`, `ResourceLogs` or `ResourceMetrics` message.
 fn resource_of(message: &[u8]) -> OtlpResource<'_> {
     // A message field that occurs twice is one message in two parts.
-    let attributes = Attributes::read(all(message, 1).flat_map(|resource| all(resource, 1)));
-    OtlpResource { attributes, schema_url: text(last(message, 3)).into() }
+    let attributes = Attributes::read(
+        all(message, resource_items::RESOURCE).flat_map(|resource| all(resource, resource::ATTRIBUTES)),
+    );
+    OtlpResource { attributes, schema_url: text(last(message, resource_items::SCHEMA_URL)).into() }
 }
 
 struct Edit<'e, E> {
@@ -117,26 +126,26 @@ impl<E: OtlpEditor> Edit<'_, E> {
     fn resource(&mut self, message: &[u8], out: &mut Vec<u8>) {
         let mut resource = resource_of(message);
         self.editor.resource(&mut resource);
-        let has_new_url = matches!(&resource.schema_url, Cow::Owned(url) if url != text(last(message, 3)));
+        let has_new_url = matches!(&resource.schema_url, Cow::Owned(url) if url != text(last(message, resource_items::SCHEMA_URL)));
         let has_new_resource = resource.attributes.is_changed();
         self.is_changed |= has_new_url || has_new_resource;
         self.unless_emptied(out, |edit, out| {
-            put_message(out, delimited(1), message.len(), |out| {
+            put_message(out, delimited(export_request::RESOURCES), message.len(), |out| {
                 if has_new_resource {
                     put_resource(message, &resource.attributes, out);
                 }
                 for WholeField { number, whole, value } in Fields::whole(message).flatten() {
                     match (number, value) {
-                        (1, _) if has_new_resource => {}
-                        (3, _) if has_new_url => {}
-                        (2, Field::Bytes(items)) if E::READS_ITEMS => {
+                        (resource_items::RESOURCE, _) if has_new_resource => {}
+                        (resource_items::SCHEMA_URL, _) if has_new_url => {}
+                        (resource_items::SCOPES, Field::Bytes(items)) if E::READS_ITEMS => {
                             edit.scope(&resource.attributes, items, out)
                         }
                         _ => out.extend_from_slice(whole),
                     }
                 }
                 if has_new_url {
-                    put_bytes(out, delimited(3), resource.schema_url.as_bytes());
+                    put_bytes(out, delimited(resource_items::SCHEMA_URL), resource.schema_url.as_bytes());
                 }
             });
         });
@@ -144,15 +153,18 @@ impl<E: OtlpEditor> Edit<'_, E> {
 
     /// Edits a `ScopeSpans`, `ScopeLogs` or `ScopeMetrics` message.
     fn scope<'b>(&mut self, resource: &Attributes<'b>, message: &'b [u8], out: &mut Vec<u8>) {
-        let scope = last(message, 1);
-        let attributes_at = if self.signal == Signal::Logs { 6 } else { 9 };
+        let scope = last(message, scope_items::SCOPE);
+        let attributes_at =
+            if self.signal == Signal::Logs { log_record::ATTRIBUTES } else { span::ATTRIBUTES };
         let mut attributes = Attributes::default();
         self.unless_emptied(out, |edit, out| {
-            put_message(out, delimited(2), message.len(), |out| {
+            put_message(out, delimited(resource_items::SCOPES), message.len(), |out| {
                 for WholeField { number, whole, value } in Fields::whole(message).flatten() {
                     match (number, value, edit.signal) {
-                        (2, Field::Bytes(bytes), Signal::Metrics) => edit.metric(resource, scope, bytes, out),
-                        (2, Field::Bytes(bytes), signal) => {
+                        (scope_items::ITEMS, Field::Bytes(bytes), Signal::Metrics) => {
+                            edit.metric(resource, scope, bytes, out)
+                        }
+                        (scope_items::ITEMS, Field::Bytes(bytes), signal) => {
                             let of_item = std::mem::take(&mut attributes);
                             let item = OtlpItem {
                                 attributes: of_item.read_next(all(bytes, attributes_at)),
@@ -163,7 +175,7 @@ impl<E: OtlpEditor> Edit<'_, E> {
                                 bytes,
                                 new_trace_state: None,
                             };
-                            let tags = [delimited(2), delimited(attributes_at as u8)];
+                            let tags = [delimited(scope_items::ITEMS), delimited(attributes_at)];
                             attributes = edit.item(item, tags, whole, out);
                         }
                         _ => out.extend_from_slice(whole),
@@ -183,21 +195,21 @@ impl<E: OtlpEditor> Edit<'_, E> {
     ) {
         let mut attributes = Attributes::default();
         self.unless_emptied(out, |edit, out| {
-            put_message(out, delimited(2), metric.len(), |out| {
+            put_message(out, delimited(scope_items::ITEMS), metric.len(), |out| {
                 for WholeField { number, whole, value } in Fields::whole(metric).flatten() {
                     let (Some(attributes_at), Field::Bytes(data)) = (attributes_at(number), value) else {
                         out.extend_from_slice(whole);
                         continue;
                     };
-                    put_message(out, delimited(number as u8), data.len(), |out| {
+                    put_message(out, delimited(number), data.len(), |out| {
                         for WholeField { number, whole, value } in Fields::whole(data).flatten() {
-                            let (1, Field::Bytes(bytes)) = (number, value) else {
+                            let (metric_data::DATA_POINTS, Field::Bytes(bytes)) = (number, value) else {
                                 out.extend_from_slice(whole);
                                 continue;
                             };
                             let of_item = std::mem::take(&mut attributes);
                             let item = OtlpItem {
-                                attributes: of_item.read_next(all(bytes, attributes_at.into())),
+                                attributes: of_item.read_next(all(bytes, attributes_at)),
                                 resource,
                                 signal: Signal::Metrics,
                                 scope,
@@ -205,7 +217,7 @@ impl<E: OtlpEditor> Edit<'_, E> {
                                 bytes,
                                 new_trace_state: None,
                             };
-                            let tags = [delimited(1), delimited(attributes_at)];
+                            let tags = [delimited(metric_data::DATA_POINTS), delimited(attributes_at)];
                             attributes = edit.item(item, tags, whole, out);
                         }
                     });
@@ -243,7 +255,7 @@ impl<E: OtlpEditor> Edit<'_, E> {
                 let begin = end;
                 end += whole.len();
                 let is_attribute = has_new_attributes && number == u64::from(attributes_tag >> 3);
-                if is_attribute || (number == TRACE_STATE && new_trace_state.is_some()) {
+                if is_attribute || (number == span::TRACE_STATE && new_trace_state.is_some()) {
                     out.extend_from_slice(&bytes[copied..begin]);
                     copied = end;
                     if is_attribute && !is_written {
@@ -257,7 +269,7 @@ impl<E: OtlpEditor> Edit<'_, E> {
                 attributes.write(out, attributes_tag);
             }
             if let Some(state) = new_trace_state.filter(|state| !state.is_empty()) {
-                put_bytes(out, delimited(TRACE_STATE as u8), state.as_bytes());
+                put_bytes(out, delimited(span::TRACE_STATE), state.as_bytes());
             }
         });
         attributes
@@ -276,10 +288,13 @@ impl<E: OtlpEditor> Edit<'_, E> {
 
 /// Writes the `Resource` of a message with these attributes.
 fn put_resource(message: &[u8], attributes: &Attributes<'_>, out: &mut Vec<u8>) {
-    put_message(out, delimited(1), 200, |out| {
-        attributes.write(out, delimited(1));
-        let fields = all(message, 1).flat_map(|resource| Fields::whole(resource).flatten());
-        fields.filter(|field| field.number != 1).for_each(|field| out.extend_from_slice(field.whole));
+    put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+        attributes.write(out, delimited(resource::ATTRIBUTES));
+        let fields =
+            all(message, resource_items::RESOURCE).flat_map(|resource| Fields::whole(resource).flatten());
+        fields
+            .filter(|field| field.number != resource::ATTRIBUTES)
+            .for_each(|field| out.extend_from_slice(field.whole));
     });
 }
 

@@ -1,7 +1,9 @@
 //! Converts log lines to OTLP logs: the opposite direction of `loki.rs`.
 
 use super::attributes::{AnyValue, put_pair};
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_message};
+use alloy_formats::proto::otlp::{any_value, export_request, log_record, resource_items, scope_items};
+use alloy_formats::protobuf::tag::{delimited, fixed64};
+use alloy_formats::protobuf::{put_bytes, put_message};
 use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, OtlpBatch, Signal};
 
 /// The attribute that names the labels, so that they become labels again on the way to Loki.
@@ -9,19 +11,24 @@ const HINT: &str = "loki.attribute.labels";
 /// The label with the path of the file from which a line was read.
 const FILENAME: &str = "filename";
 /// The tag of the attributes of a log record.
-const ATTRIBUTE: u8 = delimited(6);
+const ATTRIBUTE: u8 = delimited(log_record::ATTRIBUTES);
 
 /// Converts lines to a message. Labels and structured metadata become attributes of the record.
 pub fn loki_to_otlp(batch: &LogBatch) -> OtlpBatch {
     let mut out = Vec::new();
-    put_message(&mut out, delimited(1), 1 << 14, |out| {
-        put_message(out, delimited(2), 1 << 14, |out| {
+    put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
+        put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
             for stream in &batch.streams {
                 let shared = Shared::of(stream);
                 for entry in &stream.entries {
-                    put_message(out, delimited(2), shared.all.len() + entry.line.len() + 64, |out| {
-                        put_record(out, stream, &shared, entry, batch.taken_ns);
-                    });
+                    put_message(
+                        out,
+                        delimited(scope_items::ITEMS),
+                        shared.all.len() + entry.line.len() + 64,
+                        |out| {
+                            put_record(out, stream, &shared, entry, batch.taken_ns);
+                        },
+                    );
                 }
             }
         });
@@ -59,11 +66,15 @@ impl Shared {
 
 fn put_record(out: &mut Vec<u8>, stream: &LogStream, shared: &Shared, entry: &LogEntry, taken_ns: i64) {
     let time_ns = if entry.timestamp_ns == 0 { taken_ns } else { entry.timestamp_ns };
-    for (field, time_ns) in [(1, time_ns), (11, taken_ns)] {
+    for (field, time_ns) in
+        [(log_record::TIME_UNIX_NANO, time_ns), (log_record::OBSERVED_TIME_UNIX_NANO, taken_ns)]
+    {
         out.push(fixed64(field));
         out.extend_from_slice(&time_ns.to_le_bytes());
     }
-    put_message(out, delimited(5), entry.line.len() + 8, |out| put_bytes(out, delimited(1), &entry.line));
+    put_message(out, delimited(log_record::BODY), entry.line.len() + 8, |out| {
+        put_bytes(out, delimited(any_value::STRING_VALUE), &entry.line)
+    });
     let own = |name: &str| entry.metadata.as_ref().is_some_and(|metadata| metadata.get(name).is_some());
     if stream.labels.iter().any(|(name, _)| own(name)) {
         // The line's own value replaces that of the stream.

@@ -8,7 +8,9 @@ use twox_hash::XxHash3_64;
 use super::attributes::Attributes;
 use super::value::{all, last};
 use super::{Resource, count_otlp_items};
-use alloy_formats::protobuf::{delimited, put_message};
+use alloy_formats::proto::otlp::{export_request, log_record, resource, resource_items, scope_items, span};
+use alloy_formats::protobuf::put_message;
+use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields, WholeField};
 
@@ -35,22 +37,23 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
     mut key: impl FnMut(&Attributes<'_>, &[u8]) -> K,
 ) -> Vec<(K, OtlpBatch)> {
     let trace_id_at = match batch.signal {
-        Signal::Traces => 1,
-        Signal::Logs => 9,
+        Signal::Traces => span::TRACE_ID,
+        Signal::Logs => log_record::TRACE_ID,
         Signal::Metrics => {
-            let attributes = all(&batch.body, 1).next().map(attributes_of).unwrap_or_default();
+            let attributes =
+                all(&batch.body, export_request::RESOURCES).next().map(attributes_of).unwrap_or_default();
             return vec![(key(&attributes, &[]), batch.clone())];
         }
     };
     let mut places: HashMap<K, usize> = HashMap::new();
     let mut parts: Vec<(K, Part)> = Vec::new();
-    for resource in all(&batch.body, 1) {
+    for resource in all(&batch.body, export_request::RESOURCES) {
         let attributes = attributes_of(resource);
         let mut with_scopes = Vec::new();
-        for scope in all(resource, 2) {
+        for scope in all(resource, resource_items::SCOPES) {
             let mut with_items = Vec::new();
             for WholeField { number, whole, value } in Fields::whole(scope).flatten() {
-                let (2, Field::Bytes(item)) = (number, value) else { continue };
+                let (scope_items::ITEMS, Field::Bytes(item)) = (number, value) else { continue };
                 let key = key(&attributes, last(item, trace_id_at));
                 let place = *places.entry(key).or_insert_with_key(|key| {
                     parts.push((key.clone(), Part::default()));
@@ -68,12 +71,12 @@ pub fn group_otlp<K: Eq + Hash + Clone>(
                 if scopes.is_empty() {
                     with_scopes.push(place);
                 }
-                put_around(scopes, 2, scope, items);
+                put_around(scopes, resource_items::SCOPES, scope, scope_items::ITEMS, items);
             }
         }
         for place in with_scopes {
             let Part { out, scopes, .. } = &mut parts[place].1;
-            put_around(out, 1, resource, scopes);
+            put_around(out, export_request::RESOURCES, resource, resource_items::SCOPES, scopes);
         }
     }
     if let [(key, _)] = &parts[..] {
@@ -93,7 +96,7 @@ pub fn group_otlp_metrics<K: Eq + Hash>(
 ) -> Vec<(K, OtlpBatch)> {
     let mut groups: HashMap<K, Vec<&[u8]>> = HashMap::new();
     for WholeField { number, whole, value } in Fields::whole(&batch.body).flatten() {
-        if let (1, Field::Bytes(resource)) = (number, value) {
+        if let (export_request::RESOURCES, Field::Bytes(resource)) = (number, value) {
             groups.entry(key(&Resource::of(resource))).or_default().push(whole);
         }
     }
@@ -113,9 +116,11 @@ pub fn group_otlp_metrics<K: Eq + Hash>(
 /// none, because it cannot be told from another span with the same content.
 pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
     let mut hashes = Vec::with_capacity(batch.items as usize);
-    for scope in all(&batch.body, 1).flat_map(|resource| all(resource, 2)) {
-        for span in all(scope, 2) {
-            let has_id = all(span, 2).next().is_some_and(|id| id.iter().any(|byte| *byte != 0));
+    for scope in
+        all(&batch.body, export_request::RESOURCES).flat_map(|resource| all(resource, resource_items::SCOPES))
+    {
+        for span in all(scope, scope_items::ITEMS) {
+            let has_id = all(span, span::SPAN_ID).next().is_some_and(|id| id.iter().any(|byte| *byte != 0));
             hashes.push(has_id.then(|| XxHash3_64::oneshot(span)));
         }
     }
@@ -123,14 +128,16 @@ pub fn hash_otlp_spans(batch: &OtlpBatch) -> Vec<Option<u64>> {
 }
 
 fn attributes_of(resource: &[u8]) -> Attributes<'_> {
-    Attributes::read(all(resource, 1).flat_map(|resource| all(resource, 1)))
+    Attributes::read(
+        all(resource, resource_items::RESOURCE).flat_map(|resource| all(resource, resource::ATTRIBUTES)),
+    )
 }
 
-/// Writes the message `outer` with other content in its field 2, and empties that content.
-fn put_around(out: &mut Vec<u8>, field: u8, outer: &[u8], content: &mut Vec<u8>) {
+/// Writes the message `outer` with other content in its field `replaced`, and empties that content.
+fn put_around(out: &mut Vec<u8>, field: u64, outer: &[u8], replaced: u64, content: &mut Vec<u8>) {
     put_message(out, delimited(field), content.len() + 64, |out| {
         for WholeField { number, whole, .. } in Fields::whole(outer).flatten() {
-            if number != 2 {
+            if number != replaced {
                 out.extend_from_slice(whole);
             }
         }

@@ -2,11 +2,9 @@
 
 use super::attributes::{AnyValue, Attributes, read_attributes};
 use super::value::{all, fields, last, text};
+use alloy_formats::proto::otlp::{event, log_record, metric, scope, span, status};
 use alloy_formats::telemetry::Signal;
 use alloy_formats::wire::Field;
-
-/// The number of the field with a span's trace state.
-pub(super) const TRACE_STATE: u64 = 3;
 
 /// A span, a log record or a data point.
 #[derive(Debug)]
@@ -26,19 +24,19 @@ pub struct OtlpItem<'i, 'b> {
 impl<'b> OtlpItem<'_, 'b> {
     /// Returns the name of the instrumentation scope.
     pub fn scope_name(&self) -> &'b str {
-        text(last(self.scope, 1))
+        text(last(self.scope, scope::NAME))
     }
 
     /// Returns the version of the instrumentation scope.
     pub fn scope_version(&self) -> &'b str {
-        text(last(self.scope, 2))
+        text(last(self.scope, scope::VERSION))
     }
 
     /// Returns the name of a span, or the name of a data point's metric. Log records have none.
     pub fn name(&self) -> &'b str {
         match self.signal {
-            Signal::Metrics => text(last(self.metric, 1)),
-            Signal::Traces => text(last(self.bytes, 5)),
+            Signal::Metrics => text(last(self.metric, metric::NAME)),
+            Signal::Traces => text(last(self.bytes, span::NAME)),
             Signal::Logs => "",
         }
     }
@@ -47,8 +45,8 @@ impl<'b> OtlpItem<'_, 'b> {
     pub fn trace_id(&self) -> &'b [u8] {
         match self.signal {
             Signal::Metrics => &[],
-            Signal::Traces => last(self.bytes, 1),
-            Signal::Logs => last(self.bytes, 9),
+            Signal::Traces => last(self.bytes, span::TRACE_ID),
+            Signal::Logs => last(self.bytes, log_record::TRACE_ID),
         }
     }
 
@@ -56,19 +54,19 @@ impl<'b> OtlpItem<'_, 'b> {
     pub fn span_id(&self) -> &'b [u8] {
         match self.signal {
             Signal::Metrics => &[],
-            Signal::Traces => last(self.bytes, 2),
-            Signal::Logs => last(self.bytes, 10),
+            Signal::Traces => last(self.bytes, span::SPAN_ID),
+            Signal::Logs => last(self.bytes, log_record::SPAN_ID),
         }
     }
 
     /// Returns the ID of a span's parent, or an empty slice.
     pub fn parent_span_id(&self) -> &'b [u8] {
-        if self.signal == Signal::Traces { last(self.bytes, 4) } else { &[] }
+        if self.signal == Signal::Traces { last(self.bytes, span::PARENT_SPAN_ID) } else { &[] }
     }
 
     /// Returns the W3C trace state of a span.
     pub fn trace_state(&self) -> &'b str {
-        if self.signal == Signal::Traces { text(last(self.bytes, TRACE_STATE)) } else { "" }
+        if self.signal == Signal::Traces { text(last(self.bytes, span::TRACE_STATE)) } else { "" }
     }
 
     /// Replaces the W3C trace state of a span.
@@ -79,18 +77,22 @@ impl<'b> OtlpItem<'_, 'b> {
 
     /// Returns the number of a span's kind.
     pub fn span_kind(&self) -> u64 {
-        if self.signal == Signal::Traces { self.number(6) } else { 0 }
+        if self.signal == Signal::Traces { self.number(span::KIND) } else { 0 }
     }
 
     /// Returns the start and the end of a span, in nanoseconds since the Unix epoch.
     pub fn span_times(&self) -> (u64, u64) {
-        if self.signal == Signal::Traces { (self.number(7), self.number(8)) } else { (0, 0) }
+        if self.signal == Signal::Traces {
+            (self.number(span::START_TIME_UNIX_NANO), self.number(span::END_TIME_UNIX_NANO))
+        } else {
+            (0, 0)
+        }
     }
 
     /// Returns the W3C trace flags of a span. Bit 0 means that the trace is sampled.
     pub fn trace_flags(&self) -> u8 {
         let flags = |(number, field)| match field {
-            Field::Fixed32(flags) if number == 16 => Some(flags as u8),
+            Field::Fixed32(flags) if number == span::FLAGS => Some(flags as u8),
             _ => None,
         };
         let span = if self.signal == Signal::Traces { self.bytes } else { &[] };
@@ -102,24 +104,29 @@ impl<'b> OtlpItem<'_, 'b> {
         if self.signal != Signal::Traces {
             return (0, "");
         }
-        let status = last(self.bytes, 15);
-        (number(status, 3), text(last(status, 2)))
+        let status = last(self.bytes, span::STATUS);
+        (number(status, status::CODE), text(last(status, status::MESSAGE)))
     }
 
     /// Returns the names and attributes of a span's events.
     pub fn span_events(&self) -> impl Iterator<Item = (&'b str, Attributes<'b>)> + use<'b> {
         let events = if self.signal == Signal::Traces { self.bytes } else { &[] };
-        all(events, 11).map(|event| (text(last(event, 2)), read_attributes(event, 3)))
+        all(events, span::EVENTS)
+            .map(|event| (text(last(event, event::NAME)), read_attributes(event, event::ATTRIBUTES)))
     }
 
     /// Returns the severity number and the severity text of a log record.
     pub fn severity(&self) -> (u64, &'b str) {
-        if self.signal == Signal::Logs { (self.number(2), text(last(self.bytes, 3))) } else { (0, "") }
+        if self.signal == Signal::Logs {
+            (self.number(log_record::SEVERITY_NUMBER), text(last(self.bytes, log_record::SEVERITY_TEXT)))
+        } else {
+            (0, "")
+        }
     }
 
     /// Returns the body of a log record.
     pub fn body(&self) -> AnyValue<'b> {
-        AnyValue::encoded(if self.signal == Signal::Logs { last(self.bytes, 5) } else { &[] })
+        AnyValue::encoded(if self.signal == Signal::Logs { last(self.bytes, log_record::BODY) } else { &[] })
     }
 
     fn number(&self, wanted: u64) -> u64 {

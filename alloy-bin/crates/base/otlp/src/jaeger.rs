@@ -21,7 +21,13 @@ use bytes::Bytes;
 use self::model::{Batch, Process, Reference, Span, Tag, TagValue};
 use super::attributes::{AnyValue, Attributes, Scalar};
 use super::build::put_text;
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_integer, put_message, put_varint, varint};
+use alloy_formats::proto::otlp::{
+    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
+    status_code,
+};
+use alloy_formats::protobuf::tag;
+use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
+use alloy_formats::protobuf::{put_bytes, put_integer, put_message, put_varint};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 
 pub use thrift::ThriftProtocol;
@@ -77,7 +83,9 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
     let items = batch.spans.len() as u32;
     let encode = |process: &Process| {
         let mut encoded = Vec::new();
-        put_message(&mut encoded, delimited(1), 100, |out| resource_of(process).write(out, delimited(1)));
+        put_message(&mut encoded, delimited(resource_items::RESOURCE), 100, |out| {
+            resource_of(process).write(out, delimited(resource::ATTRIBUTES))
+        });
         encoded
     };
     let common = encode(&batch.process);
@@ -103,17 +111,17 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
             (resource, scopes.len() - 1)
         });
         let spans = &mut resources[resource].scopes[scope].spans;
-        put_message(spans, delimited(2), 300, |out| put_span(out, &span, attributes));
+        put_message(spans, delimited(scope_items::ITEMS), 300, |out| put_span(out, &span, attributes));
     }
     let mut out = Vec::new();
     for Resource { encoded, scopes } in resources {
-        put_message(&mut out, delimited(1), 1 << 14, |out| {
+        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
             out.extend(encoded);
             for Scope { name, version, spans } in scopes {
-                put_message(out, delimited(2), spans.len() + 50, |out| {
-                    put_message(out, delimited(1), 50, |out| {
-                        put_text(out, delimited(1), &name);
-                        put_text(out, delimited(2), &version);
+                put_message(out, delimited(resource_items::SCOPES), spans.len() + 50, |out| {
+                    put_message(out, delimited(scope_items::SCOPE), 50, |out| {
+                        put_text(out, delimited(scope::NAME), &name);
+                        put_text(out, delimited(scope::VERSION), &version);
                     });
                     out.extend(spans);
                 });
@@ -169,63 +177,66 @@ fn resource_of(process: &Process) -> Attributes<'static> {
 }
 
 fn put_span(out: &mut Vec<u8>, span: &Span, mut attributes: Attributes<'_>) {
-    put_bytes(out, delimited(1), &span.trace);
-    put_bytes(out, delimited(2), &span.id.to_be_bytes());
-    put_text(out, delimited(3), &take_text(&mut attributes, "w3c.tracestate").unwrap_or_default());
+    put_bytes(out, delimited(span::TRACE_ID), &span.trace);
+    put_bytes(out, delimited(span::SPAN_ID), &span.id.to_be_bytes());
+    put_text(
+        out,
+        delimited(span::TRACE_STATE),
+        &take_text(&mut attributes, "w3c.tracestate").unwrap_or_default(),
+    );
     let parent = span.parent();
     if parent != 0 {
-        put_bytes(out, delimited(4), &parent.to_be_bytes());
+        put_bytes(out, delimited(span::PARENT_SPAN_ID), &parent.to_be_bytes());
     }
-    put_text(out, delimited(5), &span.name);
+    put_text(out, delimited(span::NAME), &span.name);
     let kind = match take_text(&mut attributes, "span.kind").as_deref() {
-        Some("internal") => 1,
-        Some("server") => 2,
-        Some("client") => 3,
-        Some("producer") => 4,
-        Some("consumer") => 5,
-        _ => 0,
+        Some("internal") => span_kind::INTERNAL,
+        Some("server") => span_kind::SERVER,
+        Some("client") => span_kind::CLIENT,
+        Some("producer") => span_kind::PRODUCER,
+        Some("consumer") => span_kind::CONSUMER,
+        _ => span_kind::UNSPECIFIED,
     };
-    put_integer(out, varint(6), kind);
-    put_time(out, 7, span.start_ns);
-    put_time(out, 8, span.start_ns.saturating_add(span.duration_ns));
+    put_integer(out, varint(span::KIND), kind as i64);
+    put_time(out, span::START_TIME_UNIX_NANO, span.start_ns);
+    put_time(out, span::END_TIME_UNIX_NANO, span.start_ns.saturating_add(span.duration_ns));
     let (code, message) = status(&mut attributes, kind);
-    attributes.write(out, delimited(9));
+    attributes.write(out, delimited(span::ATTRIBUTES));
     for (time_ns, fields) in &span.logs {
-        put_message(out, delimited(11), 50, |out| {
+        put_message(out, delimited(span::EVENTS), 50, |out| {
             let mut fields = attributes_of(fields);
-            put_time(out, 1, *time_ns);
-            put_text(out, delimited(2), &take_text(&mut fields, "event").unwrap_or_default());
-            fields.write(out, delimited(3));
+            put_time(out, event::TIME_UNIX_NANO, *time_ns);
+            put_text(out, delimited(event::NAME), &take_text(&mut fields, "event").unwrap_or_default());
+            fields.write(out, delimited(event::ATTRIBUTES));
         });
     }
     for Reference { trace, span, follows } in &span.references {
         if *span == parent && !follows {
             continue;
         }
-        put_message(out, delimited(13), 80, |out| {
-            put_bytes(out, delimited(1), trace);
-            put_bytes(out, delimited(2), &span.to_be_bytes());
+        put_message(out, delimited(span::LINKS), 80, |out| {
+            put_bytes(out, delimited(link::TRACE_ID), trace);
+            put_bytes(out, delimited(link::SPAN_ID), &span.to_be_bytes());
             let mut attributes = Attributes::default();
             let kind = if *follows { "follows_from" } else { "child_of" };
             attributes.set("opentracing.ref_type", AnyValue::text(kind));
-            attributes.write(out, delimited(4));
+            attributes.write(out, delimited(link::ATTRIBUTES));
         });
     }
-    if code != 0 || !message.is_empty() {
-        put_message(out, delimited(15), message.len() + 4, |out| {
-            put_text(out, delimited(2), &message);
-            put_integer(out, varint(3), code);
+    if code != status_code::UNSET || !message.is_empty() {
+        put_message(out, delimited(span::STATUS), message.len() + 4, |out| {
+            put_text(out, delimited(status::MESSAGE), &message);
+            put_integer(out, varint(status::CODE), code as i64);
         });
     }
     if span.flags & 1 == 1 {
-        // Field 16 with four bytes, the flags of the trace.
-        put_varint(out, 16 << 3 | 5);
+        put_varint(out, tag::of(span::FLAGS, tag::I32));
         out.extend(1_u32.to_le_bytes());
     }
 }
 
 /// Returns the code and the message of the status. They are in tags, or follow from an HTTP status code.
-fn status(attributes: &mut Attributes<'_>, kind: i64) -> (i64, String) {
+fn status(attributes: &mut Attributes<'_>, kind: u64) -> (u64, String) {
     const CODE: &str = "otel.status_code";
     const DESCRIPTION: &str = "otel.status_description";
     let http_message =
@@ -234,13 +245,13 @@ fn status(attributes: &mut Attributes<'_>, kind: i64) -> (i64, String) {
     if matches!(attributes.get("error").map(AnyValue::scalar), Some(Scalar::Bool(true))) {
         attributes.remove(|name| name == "error");
         let message = take_text(attributes, DESCRIPTION).unwrap_or_else(|| http_message(attributes));
-        return (2, message);
+        return (status_code::ERROR, message);
     }
     if let Some(name) = named {
         let code = match name.to_uppercase().as_str() {
-            "OK" => 1,
-            "ERROR" => 2,
-            _ => 0,
+            "OK" => status_code::OK,
+            "ERROR" => status_code::ERROR,
+            _ => status_code::UNSET,
         };
         return (code, take_text(attributes, DESCRIPTION).unwrap_or_default());
     }
@@ -248,13 +259,13 @@ fn status(attributes: &mut Attributes<'_>, kind: i64) -> (i64, String) {
     let http = http.into_iter().find_map(|name| attributes.text(name)?.parse::<i64>().ok());
     match http {
         // Only the client of a request counts 4xx as a failure.
-        Some(400..500) if kind == 2 => (0, String::new()),
-        Some(100..400) | None => (0, String::new()),
-        Some(_) => (2, http_message(attributes)),
+        Some(400..500) if kind == span_kind::SERVER => (status_code::UNSET, String::new()),
+        Some(100..400) | None => (status_code::UNSET, String::new()),
+        Some(_) => (status_code::ERROR, http_message(attributes)),
     }
 }
 
-fn put_time(out: &mut Vec<u8>, field: u8, time_ns: u64) {
+fn put_time(out: &mut Vec<u8>, field: u64, time_ns: u64) {
     out.push(fixed64(field));
     out.extend(time_ns.to_le_bytes());
 }

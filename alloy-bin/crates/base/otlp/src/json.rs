@@ -16,7 +16,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use super::schema::{self, Field, Kind, Message};
 use super::{OtlpError, check_otlp};
 use alloy_formats::mended_json;
-use alloy_formats::protobuf::put_varint;
+use alloy_formats::protobuf::{put_varint, tag};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::unhex;
 
@@ -129,7 +129,7 @@ struct ValueSeed<'o> {
 
 impl ValueSeed<'_> {
     fn put<E: Error>(self, wire_type: u8, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), E> {
-        put_varint(self.out, u64::from(self.field.number) << 3 | u64::from(wire_type));
+        put_varint(self.out, tag::of(self.field.number, wire_type));
         write(self.out);
         match self.out.len() > self.bytes_max {
             true => {
@@ -140,7 +140,7 @@ impl ValueSeed<'_> {
     }
 
     fn put_bytes<E: Error>(self, bytes: &[u8]) -> Result<(), E> {
-        self.put(2, |out| {
+        self.put(tag::LEN, |out| {
             put_varint(out, bytes.len() as u64);
             out.extend_from_slice(bytes);
         })
@@ -153,31 +153,31 @@ impl ValueSeed<'_> {
         match self.field.kind {
             Kind::Int => {
                 let value = i64::try_from(value).map_err(|_| out_of_range())?;
-                self.put(0, |out| put_varint(out, value as u64))
+                self.put(tag::VARINT, |out| put_varint(out, value as u64))
             }
             Kind::Uint | Kind::Uint64 => {
                 let value = u64::try_from(value).map_err(|_| out_of_range())?;
-                self.put(0, |out| put_varint(out, value))
+                self.put(tag::VARINT, |out| put_varint(out, value))
             }
             Kind::Enum(..) => {
                 let value = i32::try_from(value).map_err(|_| out_of_range())?;
-                self.put(0, |out| put_varint(out, i64::from(value) as u64))
+                self.put(tag::VARINT, |out| put_varint(out, i64::from(value) as u64))
             }
             Kind::Sint => {
                 let value = i32::try_from(value).map_err(|_| out_of_range())?;
-                self.put(0, |out| put_varint(out, u64::from((value << 1 ^ value >> 31) as u32)))
+                self.put(tag::VARINT, |out| put_varint(out, u64::from((value << 1 ^ value >> 31) as u32)))
             }
             Kind::Fixed32 => {
                 let value = u32::try_from(value).map_err(|_| out_of_range())?;
-                self.put(5, |out| out.extend_from_slice(&value.to_le_bytes()))
+                self.put(tag::I32, |out| out.extend_from_slice(&value.to_le_bytes()))
             }
             Kind::Fixed64 => {
                 let value = u64::try_from(value).map_err(|_| out_of_range())?;
-                self.put(1, |out| out.extend_from_slice(&value.to_le_bytes()))
+                self.put(tag::I64, |out| out.extend_from_slice(&value.to_le_bytes()))
             }
             Kind::Sfixed64 => {
                 let value = i64::try_from(value).map_err(|_| out_of_range())?;
-                self.put(1, |out| out.extend_from_slice(&value.to_le_bytes()))
+                self.put(tag::I64, |out| out.extend_from_slice(&value.to_le_bytes()))
             }
             Kind::Double => self.double(value as f64),
             _ => Err(self.mismatch("a number")),
@@ -186,7 +186,7 @@ impl ValueSeed<'_> {
 
     fn double<E: Error>(self, value: f64) -> Result<(), E> {
         match self.field.kind {
-            Kind::Double => self.put(1, |out| out.extend_from_slice(&value.to_le_bytes())),
+            Kind::Double => self.put(tag::I64, |out| out.extend_from_slice(&value.to_le_bytes())),
             // `1e3` and `5.0` are whole numbers, too.
             _ if value.fract() == 0.0 && value.abs() < (1_u64 << 53) as f64 => self.whole(value as i128),
             _ => Err(self.mismatch("a number with a fraction")),
@@ -219,7 +219,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
         match self.field.kind {
-            Kind::Bool => self.put(0, |out| out.push(u8::from(value))),
+            Kind::Bool => self.put(tag::VARINT, |out| out.push(u8::from(value))),
             _ => Err(self.mismatch("true or false")),
         }
     }
@@ -299,7 +299,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         if self.field.is_repeated && !self.in_list {
             return Err(self.mismatch("an object that is not in a list"));
         }
-        put_varint(self.out, u64::from(self.field.number) << 3 | 2);
+        put_varint(self.out, tag::of(self.field.number, tag::LEN));
         // Most messages are shorter than 128 bytes, so one byte is reserved for the length. A
         // longer message is moved to make room for a longer length.
         let length_at = self.out.len();

@@ -44,6 +44,8 @@ use bytes::Bytes;
 
 use self::mend::mended;
 use self::schema::{Kind, Message};
+use alloy_formats::proto::otlp::{any_value, key_value};
+use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Fault, Field, Fields, packed_varints, short_field};
 
@@ -173,9 +175,9 @@ fn walk<'b>(
 /// may be sound, too.
 fn is_plain_attribute(message: &[u8]) -> bool {
     let text = |bytes| std::str::from_utf8(bytes).is_ok();
-    let Some((name, rest)) = short_field(message, 1 << 3 | 2) else { return false };
-    let Some((value, [])) = short_field(rest, 2 << 3 | 2) else { return false };
-    matches!(short_field(value, 1 << 3 | 2), Some((value, [])) if text(name) && text(value))
+    let Some((name, rest)) = short_field(message, delimited(key_value::KEY)) else { return false };
+    let Some((value, [])) = short_field(rest, delimited(key_value::VALUE)) else { return false };
+    matches!(short_field(value, delimited(any_value::STRING_VALUE)), Some((value, [])) if text(name) && text(value))
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@ use super::prometheus::label_name;
 use super::schema::SEVERITIES;
 use super::value::{Value, all, append, attributes, fields, last, text, write_json_object};
 use alloy_formats::hex;
+use alloy_formats::proto::otlp::{
+    export_request, key_value_list, log_record, resource, resource_items, scope, scope_items,
+};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, OtlpBatch};
 use alloy_formats::wire::Field;
 
@@ -31,13 +34,15 @@ pub fn otlp_to_loki(batch: &OtlpBatch, lane: u64, now_ns: i64) -> (LogBatch, u64
     let mut places: HashMap<Labels, usize> = HashMap::new();
     let (mut dropped, mut reason) = (0, "");
     let mut room = Vec::new();
-    for resource_logs in all(&batch.body, 1) {
-        let resource = Resource::of(attributes(last(resource_logs, 1), 1).collect());
+    for resource_logs in all(&batch.body, export_request::RESOURCES) {
+        let resource = Resource::of(
+            attributes(last(resource_logs, resource_items::RESOURCE), resource::ATTRIBUTES).collect(),
+        );
         // Most records of a resource have the same labels.
         let mut known: HashMap<Named, usize> = HashMap::new();
-        for scope_logs in all(resource_logs, 2) {
-            let scope = Scope::of(last(scope_logs, 1));
-            for bytes in all(scope_logs, 2) {
+        for scope_logs in all(resource_logs, resource_items::SCOPES) {
+            let scope = Scope::of(last(scope_logs, scope_items::SCOPE));
+            for bytes in all(scope_logs, scope_items::ITEMS) {
                 let record = Record::of(bytes, &resource, &scope);
                 let line = match record.line(&mut room) {
                     Ok(line) => line,
@@ -76,7 +81,7 @@ fn find_inside<'b>(all: &Attributes<'b>, wanted: &str) -> Option<Value<'b>> {
     find(all, wanted).or_else(|| {
         let (outer, inner) = wanted.split_once('.')?;
         let Some(Value::Object(object)) = find(all, outer) else { return None };
-        find_inside(&attributes(object, 1).collect(), inner)
+        find_inside(&attributes(object, key_value_list::VALUES).collect(), inner)
     })
 }
 
@@ -148,7 +153,7 @@ struct Scope<'b> {
 
 impl<'b> Scope<'b> {
     fn of(bytes: &'b [u8]) -> Self {
-        let [name, version] = [1, 2].map(|number| text(last(bytes, number)));
+        let [name, version] = [scope::NAME, scope::VERSION].map(|number| text(last(bytes, number)));
         let members = [("name", name), ("version", version)];
         let members = members.into_iter().filter(|(_, text)| !name.is_empty() && !text.is_empty());
         let json = json(members.map(|(name, text)| (name, Value::Text(text))).collect());
@@ -177,18 +182,18 @@ impl<'s, 'b> Record<'s, 'b> {
         let [mut body, mut severity_text, mut trace_id, mut span_id]: [&[u8]; 4] = Default::default();
         for (number, field) in fields(bytes) {
             match (number, field) {
-                (1, Field::Fixed64(time)) => times[0] = time,
-                (11, Field::Fixed64(time)) => times[1] = time,
-                (2, Field::Varint(number)) => severity = number as usize,
-                (8, Field::Fixed32(bits)) => flags = bits,
-                (3, Field::Bytes(text)) => severity_text = text,
-                (5, Field::Bytes(value)) => body = value,
-                (9, Field::Bytes(id)) => trace_id = id,
-                (10, Field::Bytes(id)) => span_id = id,
+                (log_record::TIME_UNIX_NANO, Field::Fixed64(time)) => times[0] = time,
+                (log_record::OBSERVED_TIME_UNIX_NANO, Field::Fixed64(time)) => times[1] = time,
+                (log_record::SEVERITY_NUMBER, Field::Varint(number)) => severity = number as usize,
+                (log_record::FLAGS, Field::Fixed32(bits)) => flags = bits,
+                (log_record::SEVERITY_TEXT, Field::Bytes(text)) => severity_text = text,
+                (log_record::BODY, Field::Bytes(value)) => body = value,
+                (log_record::TRACE_ID, Field::Bytes(id)) => trace_id = id,
+                (log_record::SPAN_ID, Field::Bytes(id)) => span_id = id,
                 _ => {}
             }
         }
-        let mut attributes: Attributes<'b> = attributes(bytes, 6).collect();
+        let mut attributes: Attributes<'b> = attributes(bytes, log_record::ATTRIBUTES).collect();
         let level = (severity > 0).then(|| SEVERITIES.get(severity)).flatten();
         if let Some(level) = level.filter(|_| find(&attributes, LEVEL).is_none()) {
             attributes.push((LEVEL, Value::Text(level)));
@@ -331,7 +336,8 @@ pub(super) fn pairs(line: &mut String, key: &str, value: Value<'_>) {
     match value {
         Value::Nothing => {}
         Value::Object(object) => {
-            attributes(object, 1).for_each(|(name, value)| pairs(line, &inside(name), value));
+            attributes(object, key_value_list::VALUES)
+                .for_each(|(name, value)| pairs(line, &inside(name), value));
         }
         Value::List(list) => {
             let members = Value::members(list).enumerate();

@@ -2,7 +2,7 @@
 
 use super::DEPTH_MAX;
 use super::schema::{Kind, Message};
-use alloy_formats::protobuf::put_varint;
+use alloy_formats::protobuf::{put_varint, tag};
 use alloy_formats::wire::{Field, Fields};
 
 /// Returns the message with valid UTF-8 in all its strings. Other errors are left for the check to
@@ -35,7 +35,7 @@ fn mend(message: &'static Message, bytes: &[u8], depth: usize, out: &mut Vec<u8>
 }
 
 fn put(out: &mut Vec<u8>, number: u64, bytes: &[u8]) {
-    put_varint(out, number << 3 | 2);
+    put_varint(out, tag::of(number, tag::LEN));
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }

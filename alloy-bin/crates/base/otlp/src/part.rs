@@ -3,7 +3,10 @@
 use bytes::Bytes;
 
 use super::schema::{self, Kind, Message};
-use alloy_formats::protobuf::{delimited, put_message};
+use super::value::all;
+use alloy_formats::proto::otlp::{export_request, resource_items};
+use alloy_formats::protobuf::put_message;
+use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_formats::wire::{Field, Fields, WholeField};
 
@@ -39,11 +42,8 @@ pub fn count_otlp_items(signal: Signal, body: &[u8]) -> u32 {
 
 /// Returns the first resource of a message, which usually identifies the sender.
 pub fn first_resource(batch: &OtlpBatch) -> &[u8] {
-    let first = |message| match Fields::of(message).flatten().find(|(number, _)| *number == 1) {
-        Some((_, Field::Bytes(inside))) => inside,
-        _ => &[],
-    };
-    first(first(&batch.body))
+    let items = all(&batch.body, export_request::RESOURCES).next().unwrap_or_default();
+    all(items, resource_items::RESOURCE).next().unwrap_or_default()
 }
 
 /// The range of wanted items, and the number of items that were passed so far.
@@ -69,7 +69,7 @@ impl Window {
                         self.at = last;
                     } else {
                         // The numbers of messages with items are below 16.
-                        let tag = delimited(number as u8);
+                        let tag = delimited(number);
                         put_message(out, tag, inside.len(), |out| self.copy(inner, inside, out));
                     }
                 }

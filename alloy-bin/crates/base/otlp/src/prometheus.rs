@@ -31,6 +31,10 @@ use self::layout::{BoundTexts, Layout};
 use self::names::{Kind, metric_name, unit_name};
 use self::series::{Label, labels};
 use super::value::{all, attributes, fields, last, text};
+use alloy_formats::proto::otlp::{
+    data_point, data_point_flags, exponential_point, histogram_point, metric, metric_data, number_point,
+    resource, resource_items, scope, scope_items, summary_point, temporality, value_at_quantile,
+};
 use alloy_formats::telemetry::{
     Exemplar, Extras, Metadata, MetricType, NativeHistogram, STALE_NAN, SampleBatch,
 };
@@ -75,10 +79,6 @@ pub struct Translated {
 /// The limit for the labels and names of all series of one resource. Without it, a point with many
 /// buckets and large attributes could take any amount of memory.
 const BYTES_MAX: usize = 128 << 20;
-const DELTA: u64 = 1;
-const CUMULATIVE: u64 = 2;
-/// The flag of a point that has no value and marks the end of its series.
-const NO_RECORDED_VALUE: u64 = 1;
 
 impl Resource<'_> {
     /// Translates all metrics of the resource. `deltas` holds the totals so far.
@@ -99,24 +99,24 @@ impl Resource<'_> {
         let bounds = BoundTexts::default();
         let mut translation = Translation { writer, deltas, now, out, bytes: 0, latest_ms: 0, bounds };
         let mut latest_ms = 0;
-        for scope_metrics in all(self.metrics, 2) {
-            let scope = last(scope_metrics, 1);
-            let base = self.base(options, scope, last(scope_metrics, 3));
+        for scope_metrics in all(self.metrics, resource_items::SCOPES) {
+            let scope = last(scope_metrics, scope_items::SCOPE);
+            let base = self.base(options, scope, last(scope_metrics, scope_items::SCHEMA_URL));
             let mut layout = Layout::new(&base);
             translation.latest_ms = 0;
-            for metric in all(scope_metrics, 2) {
+            for metric in all(scope_metrics, scope_items::ITEMS) {
                 translation.metric(metric, &mut layout, options.suffixes);
             }
             if options.scope_info && translation.latest_ms > 0 {
                 let base = self.scope_identity(scope);
-                let labels = labels(&base, attributes(scope, 3));
+                let labels = labels(&base, attributes(scope, scope::ATTRIBUTES));
                 translation.info("otel_scope_info", "Instrumentation scope metadata", &labels);
             }
             latest_ms = latest_ms.max(translation.latest_ms);
         }
         if options.target_info && latest_ms > 0 && self.has_target_info() {
             translation.latest_ms = latest_ms;
-            let all = attributes(self.attributes, 1);
+            let all = attributes(self.attributes, resource::ATTRIBUTES);
             let labels = match options.keep_identifying {
                 true => labels(&self.identity, all),
                 false => labels(&self.identity, self.described()),
@@ -163,10 +163,22 @@ struct Point<'p> {
 
 impl Translation<'_> {
     fn metric<'m>(&mut self, metric: &'m [u8], layout: &mut Layout<'m>, suffixes: bool) {
-        let [name, help, unit] = [1, 2, 3].map(|number| text(last(metric, number)));
+        let [name, help, unit] =
+            [metric::NAME, metric::DESCRIPTION, metric::UNIT].map(|number| text(last(metric, number)));
         let Some((data, points)) = fields(metric)
             .filter_map(|(number, field)| match field {
-                Field::Bytes(data) if matches!(number, 5 | 7 | 9 | 10 | 11) => Some((number, data)),
+                Field::Bytes(data)
+                    if matches!(
+                        number,
+                        metric::GAUGE
+                            | metric::SUM
+                            | metric::HISTOGRAM
+                            | metric::EXPONENTIAL_HISTOGRAM
+                            | metric::SUMMARY
+                    ) =>
+                {
+                    Some((number, data))
+                }
                 _ => None,
             })
             .last()
@@ -176,36 +188,40 @@ impl Translation<'_> {
         let (mut temporality, mut is_monotonic) = (0, false);
         for (number, field) in fields(points) {
             match (number, field) {
-                (2, Field::Varint(value)) => temporality = value,
-                (3, Field::Varint(value)) => is_monotonic = value != 0,
+                (metric_data::AGGREGATION_TEMPORALITY, Field::Varint(value)) => temporality = value,
+                (metric_data::IS_MONOTONIC, Field::Varint(value)) => is_monotonic = value != 0,
                 _ => {}
             }
         }
         let (kind, metric_type) = match data {
-            5 => (Kind::Gauge, MetricType::Gauge),
-            7 if is_monotonic => (Kind::Counter, MetricType::Counter),
-            7 => (Kind::Other, MetricType::Gauge),
-            11 => (Kind::Other, MetricType::Summary),
+            metric::GAUGE => (Kind::Gauge, MetricType::Gauge),
+            metric::SUM if is_monotonic => (Kind::Counter, MetricType::Counter),
+            metric::SUM => (Kind::Other, MetricType::Gauge),
+            metric::SUMMARY => (Kind::Other, MetricType::Summary),
             _ => (Kind::Other, MetricType::Histogram),
         };
-        let is_delta = matches!(data, 7 | 9 | 10) && temporality == DELTA;
+        let is_delta = matches!(data, metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM)
+            && temporality == temporality::DELTA;
         let family = metric_name(name, unit, kind, suffixes);
         let fault = match &family {
             None => Some("nothing is left of a metric's name"),
-            _ if is_delta && data == 7 && !is_monotonic => {
+            _ if is_delta && data == metric::SUM && !is_monotonic => {
                 Some("deltas of a sum that may fall can't be added up: nobody knows where it began")
             }
-            _ if matches!(data, 7 | 9 | 10) && !is_delta && temporality != CUMULATIVE => {
+            _ if matches!(data, metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM)
+                && !is_delta
+                && temporality != temporality::CUMULATIVE =>
+            {
                 Some("a metric has no temporality")
             }
             _ => None,
         };
         let family = family.as_deref().unwrap_or_default();
-        let has_parts = matches!(data, 9 | 11);
+        let has_parts = matches!(data, metric::HISTOGRAM | metric::SUMMARY);
         let part = |suffix| if has_parts { format!("{family}{suffix}") } else { String::new() };
         let metric = Metric { data, family, parts: ["_sum", "_count", "_bucket"].map(part), kind, is_delta };
         let before = self.out.samples.len();
-        for point in all(points, 1) {
+        for point in all(points, metric_data::DATA_POINTS) {
             let done = fault.map_or_else(|| self.point(&metric, point, layout), Err);
             if let Err(reason) = done {
                 self.out.dropped += 1;
@@ -227,20 +243,29 @@ impl Translation<'_> {
         layout: &mut Layout<'m>,
     ) -> Result<(), &'static str> {
         let (attributes_at, exemplars_at, flags_at) = match metric.data {
-            9 => (9, 8, 10),
-            10 => (1, 11, 10),
-            _ => (7, 5, 8),
+            metric::HISTOGRAM => {
+                (histogram_point::ATTRIBUTES, histogram_point::EXEMPLARS, histogram_point::FLAGS)
+            }
+            metric::EXPONENTIAL_HISTOGRAM => {
+                (exponential_point::ATTRIBUTES, exponential_point::EXEMPLARS, exponential_point::FLAGS)
+            }
+            // A summary has its attributes and flags in the same fields.
+            _ => (number_point::ATTRIBUTES, number_point::EXEMPLARS, number_point::FLAGS),
         };
         let (mut time_ns, mut value, mut is_stale, mut has_exemplars) = (0, None, false, false);
         let mut start_ns = 0;
         layout.begin();
         for (number, field) in fields(bytes) {
             match field {
-                Field::Fixed64(time) if number == 2 => start_ns = time,
-                Field::Fixed64(time) if number == 3 => time_ns = time,
-                Field::Fixed64(bits) if number == 4 => value = Some(f64::from_bits(bits)),
-                Field::Fixed64(bits) if number == 6 => value = Some(bits as i64 as f64),
-                Field::Varint(flags) if number == flags_at => is_stale = flags & NO_RECORDED_VALUE != 0,
+                Field::Fixed64(time) if number == data_point::START_TIME_UNIX_NANO => start_ns = time,
+                Field::Fixed64(time) if number == data_point::TIME_UNIX_NANO => time_ns = time,
+                Field::Fixed64(bits) if number == number_point::AS_DOUBLE => {
+                    value = Some(f64::from_bits(bits))
+                }
+                Field::Fixed64(bits) if number == number_point::AS_INT => value = Some(bits as i64 as f64),
+                Field::Varint(flags) if number == flags_at => {
+                    is_stale = flags & data_point_flags::NO_RECORDED_VALUE != 0
+                }
                 Field::Bytes(pair) if number == attributes_at => layout.add(pair),
                 Field::Bytes(_) if number == exemplars_at => has_exemplars = true,
                 _ => {}
@@ -249,14 +274,16 @@ impl Translation<'_> {
         if time_ns == 0 {
             return Err("a point has no time");
         }
-        has_exemplars &= !is_stale && (metric.kind == Kind::Counter || matches!(metric.data, 9 | 10));
+        has_exemplars &= !is_stale
+            && (metric.kind == Kind::Counter
+                || matches!(metric.data, metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM));
         let exemplars = if has_exemplars { exemplars(bytes, exemplars_at) } else { Vec::new() };
         let labels = layout.labels();
         let point = Point { bytes, labels: &labels, start_ns, time_ns, value, is_stale, exemplars };
         match metric.data {
-            9 => self.explicit(metric, point)?,
-            10 => self.exponential(metric, point)?,
-            11 => self.summary(metric, &point)?,
+            metric::HISTOGRAM => self.explicit(metric, point)?,
+            metric::EXPONENTIAL_HISTOGRAM => self.exponential(metric, point)?,
+            metric::SUMMARY => self.summary(metric, &point)?,
             _ => self.number(metric, point)?,
         }
         self.latest_ms = self.latest_ms.max(milliseconds(time_ns));
@@ -279,10 +306,14 @@ impl Translation<'_> {
         let mut histogram = Explicit::default();
         for (number, field) in fields(point.bytes) {
             match (number, field) {
-                (4, Field::Fixed64(count)) => histogram.count = count,
-                (5, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
-                (6, field) => fixed64s(field, |count| histogram.counts.push(count)),
-                (7, field) => fixed64s(field, |bits| histogram.bounds.push(f64::from_bits(bits))),
+                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
+                (data_point::SUM, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
+                (histogram_point::BUCKET_COUNTS, field) => {
+                    fixed64s(field, |count| histogram.counts.push(count))
+                }
+                (histogram_point::EXPLICIT_BOUNDS, field) => {
+                    fixed64s(field, |bits| histogram.bounds.push(f64::from_bits(bits)))
+                }
                 _ => {}
             }
         }
@@ -330,14 +361,19 @@ impl Translation<'_> {
         let mut histogram = Exponential::default();
         for (number, field) in fields(point.bytes) {
             match (number, field) {
-                (4, Field::Fixed64(count)) => histogram.count = count,
-                (5, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
-                (6, Field::Varint(scale)) => histogram.scale = unzigzag(scale),
-                (7, Field::Fixed64(count)) => histogram.zero_count = count,
-                (8 | 9, Field::Bytes(inside)) => {
-                    histogram.buckets[(number - 8) as usize] = Buckets::read(inside)
+                (data_point::COUNT, Field::Fixed64(count)) => histogram.count = count,
+                (data_point::SUM, Field::Fixed64(bits)) => histogram.sum = Some(f64::from_bits(bits)),
+                (exponential_point::SCALE, Field::Varint(scale)) => histogram.scale = unzigzag(scale),
+                (exponential_point::ZERO_COUNT, Field::Fixed64(count)) => histogram.zero_count = count,
+                (exponential_point::POSITIVE, Field::Bytes(inside)) => {
+                    histogram.buckets[0] = Buckets::read(inside)
                 }
-                (14, Field::Fixed64(bits)) => histogram.zero_threshold = f64::from_bits(bits),
+                (exponential_point::NEGATIVE, Field::Bytes(inside)) => {
+                    histogram.buckets[1] = Buckets::read(inside)
+                }
+                (exponential_point::ZERO_THRESHOLD, Field::Fixed64(bits)) => {
+                    histogram.zero_threshold = f64::from_bits(bits)
+                }
                 _ => {}
             }
         }
@@ -363,20 +399,22 @@ impl Translation<'_> {
         let (mut count, mut sum) = (0, 0.0);
         for (number, field) in fields(point.bytes) {
             match (number, field) {
-                (4, Field::Fixed64(value)) => count = value,
-                (5, Field::Fixed64(bits)) => sum = f64::from_bits(bits),
+                (data_point::COUNT, Field::Fixed64(value)) => count = value,
+                (data_point::SUM, Field::Fixed64(bits)) => sum = f64::from_bits(bits),
                 _ => {}
             }
         }
-        self.room(all(point.bytes, 6).count() + 2, point.labels)?;
+        self.room(all(point.bytes, summary_point::QUANTILE_VALUES).count() + 2, point.labels)?;
         let value = |value: f64| if point.is_stale { STALE_NAN } else { value };
         self.push(point, &metric.parts[0], None, value(sum));
         self.push(point, &metric.parts[1], None, value(count as f64));
-        for quantile in all(point.bytes, 6) {
+        for quantile in all(point.bytes, summary_point::QUANTILE_VALUES) {
             let mut pair = [0.0; 2];
             for (number, field) in fields(quantile) {
-                if let (1 | 2, Field::Fixed64(bits)) = (number, field) {
-                    pair[(number - 1) as usize] = f64::from_bits(bits);
+                match (number, field) {
+                    (value_at_quantile::QUANTILE, Field::Fixed64(bits)) => pair[0] = f64::from_bits(bits),
+                    (value_at_quantile::VALUE, Field::Fixed64(bits)) => pair[1] = f64::from_bits(bits),
+                    _ => {}
                 }
             }
             self.push(point, metric.family, Some(("quantile", &pair[0].to_string())), value(pair[1]));

@@ -2,7 +2,9 @@
 
 use super::attributes::{AnyValue, put_pair};
 use super::build::NewAttributes;
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_message, put_varint, varint};
+use alloy_formats::proto::otlp::{export_request, log_record, resource, resource_items, scope, scope_items};
+use alloy_formats::protobuf::tag::{delimited, fixed32, fixed64, varint};
+use alloy_formats::protobuf::{put_bytes, put_message, put_varint};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 
 /// Log records of one resource and one instrumentation scope.
@@ -44,20 +46,22 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
     let (mut out, mut items) = (Vec::new(), 0);
     for group in groups {
         items += group.records.len();
-        put_message(&mut out, delimited(1), 1 << 14, |out| {
+        put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
             if !group.resource.is_empty() {
-                put_message(out, delimited(1), 200, |out| {
-                    group.resource.iter().for_each(|(name, value)| put_pair(out, delimited(1), name, value));
+                put_message(out, delimited(resource_items::RESOURCE), 200, |out| {
+                    group.resource.iter().for_each(|(name, value)| {
+                        put_pair(out, delimited(resource::ATTRIBUTES), name, value)
+                    });
                 });
             }
-            put_message(out, delimited(2), 1 << 14, |out| {
+            put_message(out, delimited(resource_items::SCOPES), 1 << 14, |out| {
                 if !group.scope.is_empty() {
-                    put_message(out, delimited(1), group.scope.len() + 4, |out| {
-                        put_bytes(out, delimited(1), group.scope.as_bytes());
+                    put_message(out, delimited(scope_items::SCOPE), group.scope.len() + 4, |out| {
+                        put_bytes(out, delimited(scope::NAME), group.scope.as_bytes());
                     });
                 }
                 for record in &group.records {
-                    put_message(out, delimited(2), 400, |out| put_record(out, record));
+                    put_message(out, delimited(scope_items::ITEMS), 400, |out| put_record(out, record));
                 }
             });
         });
@@ -66,33 +70,39 @@ pub fn new_otlp_records(groups: &[RecordGroup<'_>]) -> OtlpBatch {
 }
 
 fn put_record(out: &mut Vec<u8>, record: &FullRecord<'_>) {
-    for (field, time_ns) in [(1, record.time_ns), (11, record.observed_ns)] {
+    for (field, time_ns) in [
+        (log_record::TIME_UNIX_NANO, record.time_ns),
+        (log_record::OBSERVED_TIME_UNIX_NANO, record.observed_ns),
+    ] {
         if time_ns != 0 {
             out.push(fixed64(field));
             out.extend_from_slice(&time_ns.to_le_bytes());
         }
     }
     if record.severity != 0 {
-        out.push(varint(2));
+        out.push(varint(log_record::SEVERITY_NUMBER));
         put_varint(out, record.severity.into());
     }
-    let put = |out: &mut Vec<u8>, field, bytes: &[u8]| {
-        if !bytes.is_empty() {
-            put_bytes(out, delimited(field), bytes);
-        }
-    };
-    put(out, 3, record.severity_text.as_bytes());
+    put_unless_empty(out, delimited(log_record::SEVERITY_TEXT), record.severity_text.as_bytes());
     if let Some(body) = &record.body {
-        put_bytes(out, delimited(5), body.as_encoded());
+        put_bytes(out, delimited(log_record::BODY), body.as_encoded());
     }
-    record.attributes.iter().for_each(|(name, value)| put_pair(out, delimited(6), name, value));
+    record
+        .attributes
+        .iter()
+        .for_each(|(name, value)| put_pair(out, delimited(log_record::ATTRIBUTES), name, value));
     if record.flags != 0 {
-        // Field 8 has four bytes.
-        out.push(8 << 3 | 5);
+        out.push(fixed32(log_record::FLAGS));
         out.extend_from_slice(&u32::from(record.flags).to_le_bytes());
     }
-    put(out, 9, record.trace_id);
-    put(out, 10, record.span_id);
+    put_unless_empty(out, delimited(log_record::TRACE_ID), record.trace_id);
+    put_unless_empty(out, delimited(log_record::SPAN_ID), record.span_id);
+}
+
+fn put_unless_empty(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
+    if !bytes.is_empty() {
+        put_bytes(out, tag, bytes);
+    }
 }
 
 #[cfg(test)]

@@ -1,15 +1,21 @@
 //! Replies of OTLP receivers, written and read: `Export...ServiceResponse` and `google.rpc.Status`.
-//!
-//! ```text
-//! Export...ServiceResponse { partial_success = 1 { int64 rejected = 1; string error_message = 2; } }
-//! Status { int32 code = 1; string message = 2; repeated Any details = 3 { string type_url = 1; bytes value = 2; } }
-//! RetryInfo { Duration retry_delay = 1 { int64 seconds = 1; int32 nanos = 2; } }
-//! ```
 
 use std::time::Duration;
 
-use alloy_formats::protobuf::{delimited, put_bytes, put_integer, varint};
+use alloy_formats::proto::otlp::{export_response, partial_success};
+use alloy_formats::proto::timestamp;
+use alloy_formats::protobuf::tag::{delimited, varint};
+use alloy_formats::protobuf::{put_bytes, put_integer};
 use alloy_formats::wire::{Field, Fields};
+
+alloy_formats::proto_numbers! {
+    /// `google.rpc.Status`.
+    rpc_status { CODE = 1, MESSAGE = 2, DETAILS = 3 }
+    /// `google.protobuf.Any`.
+    any { TYPE_URL = 1, VALUE = 2 }
+    /// `google.rpc.RetryInfo`.
+    retry_info { RETRY_DELAY = 1 }
+}
 
 const RETRY_INFO: &str = "type.googleapis.com/google.rpc.RetryInfo";
 
@@ -18,9 +24,13 @@ pub fn export_response(rejected: u64, reason: &str) -> Vec<u8> {
     let mut out = Vec::new();
     if rejected > 0 {
         let mut partial = Vec::new();
-        put_integer(&mut partial, varint(1), i64::try_from(rejected).unwrap_or(i64::MAX));
-        put_bytes(&mut partial, delimited(2), reason.as_bytes());
-        put_bytes(&mut out, delimited(1), &partial);
+        put_integer(
+            &mut partial,
+            varint(partial_success::REJECTED),
+            i64::try_from(rejected).unwrap_or(i64::MAX),
+        );
+        put_bytes(&mut partial, delimited(partial_success::ERROR_MESSAGE), reason.as_bytes());
+        put_bytes(&mut out, delimited(export_response::PARTIAL_SUCCESS), &partial);
     }
     out
 }
@@ -30,11 +40,13 @@ pub fn export_response(rejected: u64, reason: &str) -> Vec<u8> {
 pub fn rejected_by_response(response: &[u8]) -> (u64, String) {
     let (mut rejected, mut reason) = (0, String::new());
     for (number, field) in Fields::of(response).flatten() {
-        let (1, Field::Bytes(partial)) = (number, field) else { continue };
+        let (export_response::PARTIAL_SUCCESS, Field::Bytes(partial)) = (number, field) else { continue };
         for field in Fields::of(partial).flatten() {
             match field {
-                (1, Field::Varint(count)) => rejected = count,
-                (2, Field::Bytes(text)) => reason = String::from_utf8_lossy(text).into_owned(),
+                (partial_success::REJECTED, Field::Varint(count)) => rejected = count,
+                (partial_success::ERROR_MESSAGE, Field::Bytes(text)) => {
+                    reason = String::from_utf8_lossy(text).into_owned()
+                }
                 _ => {}
             }
         }
@@ -46,16 +58,20 @@ pub fn rejected_by_response(response: &[u8]) -> (u64, String) {
 /// retry.
 pub fn status(code: u32, message: &str, retry: Option<Duration>) -> Vec<u8> {
     let mut out = Vec::new();
-    put_integer(&mut out, varint(1), code.into());
-    put_bytes(&mut out, delimited(2), message.as_bytes());
+    put_integer(&mut out, varint(rpc_status::CODE), code.into());
+    put_bytes(&mut out, delimited(rpc_status::MESSAGE), message.as_bytes());
     if let Some(delay) = retry {
         let (mut duration, mut info, mut any) = (Vec::new(), Vec::new(), Vec::new());
-        put_integer(&mut duration, varint(1), i64::try_from(delay.as_secs()).unwrap_or(i64::MAX));
-        put_integer(&mut duration, varint(2), delay.subsec_nanos().into());
-        put_bytes(&mut info, delimited(1), &duration);
-        put_bytes(&mut any, delimited(1), RETRY_INFO.as_bytes());
-        put_bytes(&mut any, delimited(2), &info);
-        put_bytes(&mut out, delimited(3), &any);
+        put_integer(
+            &mut duration,
+            varint(timestamp::SECONDS),
+            i64::try_from(delay.as_secs()).unwrap_or(i64::MAX),
+        );
+        put_integer(&mut duration, varint(timestamp::NANOS), delay.subsec_nanos().into());
+        put_bytes(&mut info, delimited(retry_info::RETRY_DELAY), &duration);
+        put_bytes(&mut any, delimited(any::TYPE_URL), RETRY_INFO.as_bytes());
+        put_bytes(&mut any, delimited(any::VALUE), &info);
+        put_bytes(&mut out, delimited(rpc_status::DETAILS), &any);
     }
     out
 }
@@ -71,17 +87,17 @@ pub fn retry_delay(status: &[u8]) -> Option<Duration> {
         })
     }
     let details = Fields::of(status).flatten().filter_map(|(number, field)| match field {
-        Field::Bytes(any) if number == 3 => Some(any),
+        Field::Bytes(any) if number == rpc_status::DETAILS => Some(any),
         _ => None,
     });
-    let mut infos =
-        details.filter(|any| inside(any, 1).is_some_and(|url| url.ends_with(b"/google.rpc.RetryInfo")));
-    let info = inside(infos.next()?, 2).unwrap_or_default();
+    let mut infos = details
+        .filter(|any| inside(any, any::TYPE_URL).is_some_and(|url| url.ends_with(b"/google.rpc.RetryInfo")));
+    let info = inside(infos.next()?, any::VALUE).unwrap_or_default();
     let (mut seconds, mut nanos) = (0, 0);
-    for field in Fields::of(inside(info, 1).unwrap_or_default()).flatten() {
+    for field in Fields::of(inside(info, retry_info::RETRY_DELAY).unwrap_or_default()).flatten() {
         match field {
-            (1, Field::Varint(value)) => seconds = value,
-            (2, Field::Varint(value)) => nanos = value.min(999_999_999) as u32,
+            (timestamp::SECONDS, Field::Varint(value)) => seconds = value,
+            (timestamp::NANOS, Field::Varint(value)) => nanos = value.min(999_999_999) as u32,
             _ => {}
         }
     }

@@ -1,10 +1,14 @@
 //! Tables of the OTLP messages. The check of the wire format, the JSON reader and the printer use
 //! them.
 //!
-//! Source: `opentelemetry/proto/{collector,common,resource,metrics,logs,trace}` of
-//! <https://github.com/open-telemetry/opentelemetry-proto>, 1.9. Fields that are missing here are
-//! skipped, as is usual in protobuf.
+//! Fields that are missing here are skipped, as is usual in protobuf.
 
+use alloy_formats::proto::otlp::{
+    any_value, array_value, buckets, data_point, entity_ref, event, exemplar, exponential_point,
+    export_request, histogram_point, key_value, key_value_list, link, log_record, metric, metric_data,
+    number_point, resource, resource_items, scope, scope_items, span, status, summary_point,
+    value_at_quantile,
+};
 use alloy_formats::telemetry::Signal;
 
 /// A message type.
@@ -22,7 +26,7 @@ const NUMBERS: usize = 17;
 
 /// A field of a message.
 pub(super) struct Field {
-    pub(super) number: u32,
+    pub(super) number: u64,
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) is_repeated: bool,
@@ -94,11 +98,11 @@ pub(super) fn attribute() -> &'static Message {
     &KEY_VALUE
 }
 
-const fn one(number: u32, name: &'static str, kind: Kind) -> Field {
+const fn one(number: u64, name: &'static str, kind: Kind) -> Field {
     Field { number, name, kind, is_repeated: false }
 }
 
-const fn many(number: u32, name: &'static str, kind: Kind) -> Field {
+const fn many(number: u64, name: &'static str, kind: Kind) -> Field {
     Field { number, name, kind, is_repeated: true }
 }
 
@@ -162,220 +166,220 @@ const STATUS_CODE: Kind = Enum("STATUS_CODE_", &["UNSET", "OK", "ERROR"]);
 
 messages! {
     METRICS_REQUEST "ExportMetricsServiceRequest" false {
-        many(1, "resource_metrics", Of(&RESOURCE_METRICS)),
+        many(export_request::RESOURCES, "resource_metrics", Of(&RESOURCE_METRICS)),
     }
     LOGS_REQUEST "ExportLogsServiceRequest" false {
-        many(1, "resource_logs", Of(&RESOURCE_LOGS)),
+        many(export_request::RESOURCES, "resource_logs", Of(&RESOURCE_LOGS)),
     }
     TRACES_REQUEST "ExportTraceServiceRequest" false {
-        many(1, "resource_spans", Of(&RESOURCE_SPANS)),
+        many(export_request::RESOURCES, "resource_spans", Of(&RESOURCE_SPANS)),
     }
     RESOURCE_METRICS "ResourceMetrics" false {
-        one(1, "resource", Of(&RESOURCE)),
-        many(2, "scope_metrics", Of(&SCOPE_METRICS)),
-        one(3, "schema_url", Text),
+        one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
+        many(resource_items::SCOPES, "scope_metrics", Of(&SCOPE_METRICS)),
+        one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
     RESOURCE_LOGS "ResourceLogs" false {
-        one(1, "resource", Of(&RESOURCE)),
-        many(2, "scope_logs", Of(&SCOPE_LOGS)),
-        one(3, "schema_url", Text),
+        one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
+        many(resource_items::SCOPES, "scope_logs", Of(&SCOPE_LOGS)),
+        one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
     RESOURCE_SPANS "ResourceSpans" false {
-        one(1, "resource", Of(&RESOURCE)),
-        many(2, "scope_spans", Of(&SCOPE_SPANS)),
-        one(3, "schema_url", Text),
+        one(resource_items::RESOURCE, "resource", Of(&RESOURCE)),
+        many(resource_items::SCOPES, "scope_spans", Of(&SCOPE_SPANS)),
+        one(resource_items::SCHEMA_URL, "schema_url", Text),
     }
     RESOURCE "Resource" false {
-        many(1, "attributes", Of(&KEY_VALUE)),
-        one(2, "dropped_attributes_count", Uint),
-        many(3, "entity_refs", Of(&ENTITY_REF)),
+        many(resource::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(resource::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
+        many(resource::ENTITY_REFS, "entity_refs", Of(&ENTITY_REF)),
     }
     ENTITY_REF "EntityRef" false {
-        one(1, "schema_url", Text),
-        one(2, "type", Text),
-        many(3, "id_keys", Text),
-        many(4, "description_keys", Text),
+        one(entity_ref::SCHEMA_URL, "schema_url", Text),
+        one(entity_ref::TYPE, "type", Text),
+        many(entity_ref::ID_KEYS, "id_keys", Text),
+        many(entity_ref::DESCRIPTION_KEYS, "description_keys", Text),
     }
     SCOPE "InstrumentationScope" false {
-        one(1, "name", Text),
-        one(2, "version", Text),
-        many(3, "attributes", Of(&KEY_VALUE)),
-        one(4, "dropped_attributes_count", Uint),
+        one(scope::NAME, "name", Text),
+        one(scope::VERSION, "version", Text),
+        many(scope::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(scope::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
     }
     KEY_VALUE "KeyValue" false {
-        one(1, "key", Text),
-        one(2, "value", Of(&ANY_VALUE)),
+        one(key_value::KEY, "key", Text),
+        one(key_value::VALUE, "value", Of(&ANY_VALUE)),
     }
     ANY_VALUE "AnyValue" false {
-        one(1, "string_value", Text),
-        one(2, "bool_value", Bool),
-        one(3, "int_value", Int),
-        one(4, "double_value", Double),
-        one(5, "array_value", Of(&ARRAY_VALUE)),
-        one(6, "kvlist_value", Of(&KEY_VALUE_LIST)),
-        one(7, "bytes_value", Bytes),
+        one(any_value::STRING_VALUE, "string_value", Text),
+        one(any_value::BOOL_VALUE, "bool_value", Bool),
+        one(any_value::INT_VALUE, "int_value", Int),
+        one(any_value::DOUBLE_VALUE, "double_value", Double),
+        one(any_value::ARRAY_VALUE, "array_value", Of(&ARRAY_VALUE)),
+        one(any_value::KVLIST_VALUE, "kvlist_value", Of(&KEY_VALUE_LIST)),
+        one(any_value::BYTES_VALUE, "bytes_value", Bytes),
     }
     ARRAY_VALUE "ArrayValue" false {
-        many(1, "values", Of(&ANY_VALUE)),
+        many(array_value::VALUES, "values", Of(&ANY_VALUE)),
     }
     KEY_VALUE_LIST "KeyValueList" false {
-        many(1, "values", Of(&KEY_VALUE)),
+        many(key_value_list::VALUES, "values", Of(&KEY_VALUE)),
     }
     SCOPE_METRICS "ScopeMetrics" false {
-        one(1, "scope", Of(&SCOPE)),
-        many(2, "metrics", Of(&METRIC)),
-        one(3, "schema_url", Text),
+        one(scope_items::SCOPE, "scope", Of(&SCOPE)),
+        many(scope_items::ITEMS, "metrics", Of(&METRIC)),
+        one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
     METRIC "Metric" false {
-        one(1, "name", Text),
-        one(2, "description", Text),
-        one(3, "unit", Text),
-        one(5, "gauge", Of(&GAUGE)),
-        one(7, "sum", Of(&SUM)),
-        one(9, "histogram", Of(&HISTOGRAM)),
-        one(10, "exponential_histogram", Of(&EXPONENTIAL_HISTOGRAM)),
-        one(11, "summary", Of(&SUMMARY)),
-        many(12, "metadata", Of(&KEY_VALUE)),
+        one(metric::NAME, "name", Text),
+        one(metric::DESCRIPTION, "description", Text),
+        one(metric::UNIT, "unit", Text),
+        one(metric::GAUGE, "gauge", Of(&GAUGE)),
+        one(metric::SUM, "sum", Of(&SUM)),
+        one(metric::HISTOGRAM, "histogram", Of(&HISTOGRAM)),
+        one(metric::EXPONENTIAL_HISTOGRAM, "exponential_histogram", Of(&EXPONENTIAL_HISTOGRAM)),
+        one(metric::SUMMARY, "summary", Of(&SUMMARY)),
+        many(metric::METADATA, "metadata", Of(&KEY_VALUE)),
     }
     GAUGE "Gauge" false {
-        many(1, "data_points", Of(&NUMBER_POINT)),
+        many(metric_data::DATA_POINTS, "data_points", Of(&NUMBER_POINT)),
     }
     SUM "Sum" false {
-        many(1, "data_points", Of(&NUMBER_POINT)),
-        one(2, "aggregation_temporality", TEMPORALITY),
-        one(3, "is_monotonic", Bool),
+        many(metric_data::DATA_POINTS, "data_points", Of(&NUMBER_POINT)),
+        one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
+        one(metric_data::IS_MONOTONIC, "is_monotonic", Bool),
     }
     HISTOGRAM "Histogram" false {
-        many(1, "data_points", Of(&HISTOGRAM_POINT)),
-        one(2, "aggregation_temporality", TEMPORALITY),
+        many(metric_data::DATA_POINTS, "data_points", Of(&HISTOGRAM_POINT)),
+        one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
     }
     EXPONENTIAL_HISTOGRAM "ExponentialHistogram" false {
-        many(1, "data_points", Of(&EXPONENTIAL_POINT)),
-        one(2, "aggregation_temporality", TEMPORALITY),
+        many(metric_data::DATA_POINTS, "data_points", Of(&EXPONENTIAL_POINT)),
+        one(metric_data::AGGREGATION_TEMPORALITY, "aggregation_temporality", TEMPORALITY),
     }
     SUMMARY "Summary" false {
-        many(1, "data_points", Of(&SUMMARY_POINT)),
+        many(metric_data::DATA_POINTS, "data_points", Of(&SUMMARY_POINT)),
     }
     NUMBER_POINT "NumberDataPoint" true {
-        one(2, "start_time_unix_nano", Fixed64),
-        one(3, "time_unix_nano", Fixed64),
-        one(4, "as_double", Double),
-        one(6, "as_int", Sfixed64),
-        many(7, "attributes", Of(&KEY_VALUE)),
-        many(5, "exemplars", Of(&EXEMPLAR)),
-        one(8, "flags", Uint),
+        one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
+        one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(number_point::AS_DOUBLE, "as_double", Double),
+        one(number_point::AS_INT, "as_int", Sfixed64),
+        many(number_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        many(number_point::EXEMPLARS, "exemplars", Of(&EXEMPLAR)),
+        one(number_point::FLAGS, "flags", Uint),
     }
     HISTOGRAM_POINT "HistogramDataPoint" true {
-        one(2, "start_time_unix_nano", Fixed64),
-        one(3, "time_unix_nano", Fixed64),
-        one(4, "count", Fixed64),
-        one(5, "sum", Double),
-        many(6, "bucket_counts", Fixed64),
-        many(7, "explicit_bounds", Double),
-        many(8, "exemplars", Of(&EXEMPLAR)),
-        many(9, "attributes", Of(&KEY_VALUE)),
-        one(10, "flags", Uint),
-        one(11, "min", Double),
-        one(12, "max", Double),
+        one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
+        one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(data_point::COUNT, "count", Fixed64),
+        one(data_point::SUM, "sum", Double),
+        many(histogram_point::BUCKET_COUNTS, "bucket_counts", Fixed64),
+        many(histogram_point::EXPLICIT_BOUNDS, "explicit_bounds", Double),
+        many(histogram_point::EXEMPLARS, "exemplars", Of(&EXEMPLAR)),
+        many(histogram_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(histogram_point::FLAGS, "flags", Uint),
+        one(histogram_point::MIN, "min", Double),
+        one(histogram_point::MAX, "max", Double),
     }
     EXPONENTIAL_POINT "ExponentialHistogramDataPoint" true {
-        many(1, "attributes", Of(&KEY_VALUE)),
-        one(2, "start_time_unix_nano", Fixed64),
-        one(3, "time_unix_nano", Fixed64),
-        one(4, "count", Fixed64),
-        one(5, "sum", Double),
-        one(6, "scale", Sint),
-        one(7, "zero_count", Fixed64),
-        one(8, "positive", Of(&BUCKETS)),
-        one(9, "negative", Of(&BUCKETS)),
-        one(10, "flags", Uint),
-        many(11, "exemplars", Of(&EXEMPLAR)),
-        one(12, "min", Double),
-        one(13, "max", Double),
-        one(14, "zero_threshold", Double),
+        many(exponential_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
+        one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(data_point::COUNT, "count", Fixed64),
+        one(data_point::SUM, "sum", Double),
+        one(exponential_point::SCALE, "scale", Sint),
+        one(exponential_point::ZERO_COUNT, "zero_count", Fixed64),
+        one(exponential_point::POSITIVE, "positive", Of(&BUCKETS)),
+        one(exponential_point::NEGATIVE, "negative", Of(&BUCKETS)),
+        one(exponential_point::FLAGS, "flags", Uint),
+        many(exponential_point::EXEMPLARS, "exemplars", Of(&EXEMPLAR)),
+        one(exponential_point::MIN, "min", Double),
+        one(exponential_point::MAX, "max", Double),
+        one(exponential_point::ZERO_THRESHOLD, "zero_threshold", Double),
     }
     BUCKETS "Buckets" false {
-        one(1, "offset", Sint),
-        many(2, "bucket_counts", Uint64),
+        one(buckets::OFFSET, "offset", Sint),
+        many(buckets::BUCKET_COUNTS, "bucket_counts", Uint64),
     }
     SUMMARY_POINT "SummaryDataPoint" true {
-        one(2, "start_time_unix_nano", Fixed64),
-        one(3, "time_unix_nano", Fixed64),
-        one(4, "count", Fixed64),
-        one(5, "sum", Double),
-        many(6, "quantile_values", Of(&QUANTILE)),
-        many(7, "attributes", Of(&KEY_VALUE)),
-        one(8, "flags", Uint),
+        one(data_point::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
+        one(data_point::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(data_point::COUNT, "count", Fixed64),
+        one(data_point::SUM, "sum", Double),
+        many(summary_point::QUANTILE_VALUES, "quantile_values", Of(&QUANTILE)),
+        many(summary_point::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(summary_point::FLAGS, "flags", Uint),
     }
     QUANTILE "ValueAtQuantile" false {
-        one(1, "quantile", Double),
-        one(2, "value", Double),
+        one(value_at_quantile::QUANTILE, "quantile", Double),
+        one(value_at_quantile::VALUE, "value", Double),
     }
     EXEMPLAR "Exemplar" false {
-        one(2, "time_unix_nano", Fixed64),
-        one(3, "as_double", Double),
-        one(4, "span_id", Id),
-        one(5, "trace_id", Id),
-        one(6, "as_int", Sfixed64),
-        many(7, "filtered_attributes", Of(&KEY_VALUE)),
+        one(exemplar::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(exemplar::AS_DOUBLE, "as_double", Double),
+        one(exemplar::SPAN_ID, "span_id", Id),
+        one(exemplar::TRACE_ID, "trace_id", Id),
+        one(exemplar::AS_INT, "as_int", Sfixed64),
+        many(exemplar::FILTERED_ATTRIBUTES, "filtered_attributes", Of(&KEY_VALUE)),
     }
     SCOPE_LOGS "ScopeLogs" false {
-        one(1, "scope", Of(&SCOPE)),
-        many(2, "log_records", Of(&LOG_RECORD)),
-        one(3, "schema_url", Text),
+        one(scope_items::SCOPE, "scope", Of(&SCOPE)),
+        many(scope_items::ITEMS, "log_records", Of(&LOG_RECORD)),
+        one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
     LOG_RECORD "LogRecord" true {
-        one(1, "time_unix_nano", Fixed64),
-        one(2, "severity_number", SEVERITY),
-        one(3, "severity_text", Text),
-        one(5, "body", Of(&ANY_VALUE)),
-        many(6, "attributes", Of(&KEY_VALUE)),
-        one(7, "dropped_attributes_count", Uint),
-        one(8, "flags", Fixed32),
-        one(9, "trace_id", Id),
-        one(10, "span_id", Id),
-        one(11, "observed_time_unix_nano", Fixed64),
-        one(12, "event_name", Text),
+        one(log_record::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(log_record::SEVERITY_NUMBER, "severity_number", SEVERITY),
+        one(log_record::SEVERITY_TEXT, "severity_text", Text),
+        one(log_record::BODY, "body", Of(&ANY_VALUE)),
+        many(log_record::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(log_record::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
+        one(log_record::FLAGS, "flags", Fixed32),
+        one(log_record::TRACE_ID, "trace_id", Id),
+        one(log_record::SPAN_ID, "span_id", Id),
+        one(log_record::OBSERVED_TIME_UNIX_NANO, "observed_time_unix_nano", Fixed64),
+        one(log_record::EVENT_NAME, "event_name", Text),
     }
     SCOPE_SPANS "ScopeSpans" false {
-        one(1, "scope", Of(&SCOPE)),
-        many(2, "spans", Of(&SPAN)),
-        one(3, "schema_url", Text),
+        one(scope_items::SCOPE, "scope", Of(&SCOPE)),
+        many(scope_items::ITEMS, "spans", Of(&SPAN)),
+        one(scope_items::SCHEMA_URL, "schema_url", Text),
     }
     SPAN "Span" true {
-        one(1, "trace_id", Id),
-        one(2, "span_id", Id),
-        one(3, "trace_state", Text),
-        one(4, "parent_span_id", Id),
-        one(5, "name", Text),
-        one(6, "kind", SPAN_KIND),
-        one(7, "start_time_unix_nano", Fixed64),
-        one(8, "end_time_unix_nano", Fixed64),
-        many(9, "attributes", Of(&KEY_VALUE)),
-        one(10, "dropped_attributes_count", Uint),
-        many(11, "events", Of(&EVENT)),
-        one(12, "dropped_events_count", Uint),
-        many(13, "links", Of(&LINK)),
-        one(14, "dropped_links_count", Uint),
-        one(15, "status", Of(&STATUS)),
-        one(16, "flags", Fixed32),
+        one(span::TRACE_ID, "trace_id", Id),
+        one(span::SPAN_ID, "span_id", Id),
+        one(span::TRACE_STATE, "trace_state", Text),
+        one(span::PARENT_SPAN_ID, "parent_span_id", Id),
+        one(span::NAME, "name", Text),
+        one(span::KIND, "kind", SPAN_KIND),
+        one(span::START_TIME_UNIX_NANO, "start_time_unix_nano", Fixed64),
+        one(span::END_TIME_UNIX_NANO, "end_time_unix_nano", Fixed64),
+        many(span::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(span::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
+        many(span::EVENTS, "events", Of(&EVENT)),
+        one(span::DROPPED_EVENTS_COUNT, "dropped_events_count", Uint),
+        many(span::LINKS, "links", Of(&LINK)),
+        one(span::DROPPED_LINKS_COUNT, "dropped_links_count", Uint),
+        one(span::STATUS, "status", Of(&STATUS)),
+        one(span::FLAGS, "flags", Fixed32),
     }
     EVENT "Event" false {
-        one(1, "time_unix_nano", Fixed64),
-        one(2, "name", Text),
-        many(3, "attributes", Of(&KEY_VALUE)),
-        one(4, "dropped_attributes_count", Uint),
+        one(event::TIME_UNIX_NANO, "time_unix_nano", Fixed64),
+        one(event::NAME, "name", Text),
+        many(event::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(event::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
     }
     LINK "Link" false {
-        one(1, "trace_id", Id),
-        one(2, "span_id", Id),
-        one(3, "trace_state", Text),
-        many(4, "attributes", Of(&KEY_VALUE)),
-        one(5, "dropped_attributes_count", Uint),
-        one(6, "flags", Fixed32),
+        one(link::TRACE_ID, "trace_id", Id),
+        one(link::SPAN_ID, "span_id", Id),
+        one(link::TRACE_STATE, "trace_state", Text),
+        many(link::ATTRIBUTES, "attributes", Of(&KEY_VALUE)),
+        one(link::DROPPED_ATTRIBUTES_COUNT, "dropped_attributes_count", Uint),
+        one(link::FLAGS, "flags", Fixed32),
     }
     STATUS "Status" false {
-        one(2, "message", Text),
-        one(3, "code", STATUS_CODE),
+        one(status::MESSAGE, "message", Text),
+        one(status::CODE, "code", STATUS_CODE),
     }
 }

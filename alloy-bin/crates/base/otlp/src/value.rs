@@ -6,6 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use alloy_formats::go_number;
+use alloy_formats::proto::otlp::{any_value, array_value, key_value_list};
+use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::wire::{Field, Fields, pair, short_field};
 
 /// Returns the fields of a message that was checked when it was received, so errors are impossible.
@@ -58,18 +60,18 @@ impl<'b> Value<'b> {
     /// Reads an `AnyValue` message. If it has several values, the last one is used.
     pub(super) fn of(any: &'b [u8]) -> Self {
         // Most values are short strings.
-        if let Some((string, [])) = short_field(any, 1 << 3 | 2) {
+        if let Some((string, [])) = short_field(any, delimited(any_value::STRING_VALUE)) {
             return Value::Text(text(string));
         }
         let known = fields(any).filter_map(|(number, field)| {
             Some(match (number, field) {
-                (1, Field::Bytes(bytes)) => Value::Text(text(bytes)),
-                (2, Field::Varint(value)) => Value::Bool(value != 0),
-                (3, Field::Varint(value)) => Value::Int(value as i64),
-                (4, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
-                (5, Field::Bytes(list)) => Value::List(list),
-                (6, Field::Bytes(object)) => Value::Object(object),
-                (7, Field::Bytes(bytes)) => Value::Bytes(bytes),
+                (any_value::STRING_VALUE, Field::Bytes(bytes)) => Value::Text(text(bytes)),
+                (any_value::BOOL_VALUE, Field::Varint(value)) => Value::Bool(value != 0),
+                (any_value::INT_VALUE, Field::Varint(value)) => Value::Int(value as i64),
+                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
+                (any_value::ARRAY_VALUE, Field::Bytes(list)) => Value::List(list),
+                (any_value::KVLIST_VALUE, Field::Bytes(object)) => Value::Object(object),
+                (any_value::BYTES_VALUE, Field::Bytes(bytes)) => Value::Bytes(bytes),
                 _ => return None,
             })
         });
@@ -78,7 +80,7 @@ impl<'b> Value<'b> {
 
     /// Returns the members of a list.
     pub(super) fn members(list: &'b [u8]) -> impl Iterator<Item = Value<'b>> {
-        all(list, 1).map(Value::of)
+        all(list, array_value::VALUES).map(Value::of)
     }
 
     /// Returns the value as the text of a label. Lists and objects become JSON, and bytes become
@@ -122,7 +124,9 @@ impl<'b> Value<'b> {
                 }
                 json.push(b']');
             }
-            Value::Object(object) => write_json_object(json, attributes(object, 1).collect()),
+            Value::Object(object) => {
+                write_json_object(json, attributes(object, key_value_list::VALUES).collect())
+            }
             Value::Text(_) | Value::Bytes(_) => append(json, &*self.text()),
         }
     }

@@ -9,7 +9,12 @@ use std::collections::BTreeMap;
 use self::model::{Annotation, Endpoint, Span};
 use super::attributes::{AnyValue, Scalar, put_pair};
 use super::build::put_text;
-use alloy_formats::protobuf::{delimited, fixed64, put_bytes, put_integer, put_message, varint};
+use alloy_formats::proto::otlp::{
+    event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
+    status_code,
+};
+use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
+use alloy_formats::protobuf::{put_bytes, put_integer, put_message};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 
 /// The reason why spans were refused.
@@ -145,7 +150,9 @@ impl Collected {
         });
         let out = self.resources.entry(resource).or_default().entry(scope).or_default();
         let before = out.len();
-        put_message(out, delimited(2), 300, |out| put_span(out, &span, tags, self.reads_tags));
+        put_message(out, delimited(scope_items::ITEMS), 300, |out| {
+            put_span(out, &span, tags, self.reads_tags)
+        });
         (self.items, self.bytes) = (self.items + 1, self.bytes + out.len() - before);
         if self.bytes > self.bytes_max { Err(ZipkinError::TooLarge(self.bytes_max)) } else { Ok(()) }
     }
@@ -153,16 +160,18 @@ impl Collected {
     fn finish(self) -> OtlpBatch {
         let mut out = Vec::with_capacity(self.bytes + self.bytes / 8);
         for (resource, scopes) in self.resources {
-            put_message(&mut out, delimited(1), 1 << 14, |out| {
-                put_message(out, delimited(1), 100, |out| {
+            put_message(&mut out, delimited(export_request::RESOURCES), 1 << 14, |out| {
+                put_message(out, delimited(resource_items::RESOURCE), 100, |out| {
                     let pairs = resource.iter();
-                    pairs.for_each(|(name, value)| put_pair(out, delimited(1), name, &AnyValue::text(value)));
+                    pairs.for_each(|(name, value)| {
+                        put_pair(out, delimited(resource::ATTRIBUTES), name, &AnyValue::text(value))
+                    });
                 });
                 for ([name, version], spans) in scopes {
-                    put_message(out, delimited(2), spans.len() + 50, |out| {
-                        put_message(out, delimited(1), 50, |out| {
-                            put_text(out, delimited(1), &name);
-                            put_text(out, delimited(2), &version);
+                    put_message(out, delimited(resource_items::SCOPES), spans.len() + 50, |out| {
+                        put_message(out, delimited(scope_items::SCOPE), 50, |out| {
+                            put_text(out, delimited(scope::NAME), &name);
+                            put_text(out, delimited(scope::VERSION), &version);
                         });
                         out.extend(spans);
                     });
@@ -190,17 +199,17 @@ fn resource(span: &Span, tags: &mut Tags) -> Tags {
 }
 
 fn put_span(out: &mut Vec<u8>, span: &Span, mut tags: Tags, reads_tags: bool) {
-    put_bytes(out, delimited(1), &span.trace_id.to_be_bytes());
-    put_bytes(out, delimited(2), &(span.id as u64).to_be_bytes());
-    put_text(out, delimited(3), &tags.remove("w3c.tracestate").unwrap_or_default());
+    put_bytes(out, delimited(span::TRACE_ID), &span.trace_id.to_be_bytes());
+    put_bytes(out, delimited(span::SPAN_ID), &(span.id as u64).to_be_bytes());
+    put_text(out, delimited(span::TRACE_STATE), &tags.remove("w3c.tracestate").unwrap_or_default());
     if span.parent_id != 0 && span.parent_id != span.id {
-        put_bytes(out, delimited(4), &(span.parent_id as u64).to_be_bytes());
+        put_bytes(out, delimited(span::PARENT_SPAN_ID), &(span.parent_id as u64).to_be_bytes());
     }
-    put_text(out, delimited(5), span.name.as_deref().unwrap_or_default());
-    put_integer(out, varint(6), kind(span, &mut tags));
+    put_text(out, delimited(span::NAME), span.name.as_deref().unwrap_or_default());
+    put_integer(out, varint(span::KIND), kind(span, &mut tags) as i64);
     let start = span.timestamp.unwrap_or_default();
-    put_time(out, 7, start);
-    put_time(out, 8, start.saturating_add(span.duration.unwrap_or_default()));
+    put_time(out, span::START_TIME_UNIX_NANO, start);
+    put_time(out, span::END_TIME_UNIX_NANO, start.saturating_add(span.duration.unwrap_or_default()));
     put_status(out, &mut tags);
     put_links(out, &mut tags);
     let endpoints = [
@@ -211,49 +220,60 @@ fn put_span(out: &mut Vec<u8>, span: &Span, mut tags: Tags, reads_tags: bool) {
         endpoints.into_iter().flat_map(|(endpoint, names)| endpoint_values(endpoint.as_ref(), names))
     {
         tags.remove(name);
-        put_pair(out, delimited(9), name, &value);
+        put_pair(out, delimited(span::ATTRIBUTES), name, &value);
     }
     for (name, text) in &tags {
-        put_pair(out, delimited(9), name, &if reads_tags { read(text) } else { AnyValue::text(text) });
+        put_pair(
+            out,
+            delimited(span::ATTRIBUTES),
+            name,
+            &if reads_tags { read(text) } else { AnyValue::text(text) },
+        );
     }
     if start == 0 {
-        put_pair(out, delimited(9), "otel.zipkin.absentField.startTime", &AnyValue::of(Scalar::Bool(true)));
+        put_pair(
+            out,
+            delimited(span::ATTRIBUTES),
+            "otel.zipkin.absentField.startTime",
+            &AnyValue::of(Scalar::Bool(true)),
+        );
     }
     for annotation in span.annotations.iter().flatten() {
-        put_message(out, delimited(11), 50, |out| put_event(out, annotation));
+        put_message(out, delimited(span::EVENTS), 50, |out| put_event(out, annotation));
     }
 }
 
-fn kind(span: &Span, tags: &mut Tags) -> i64 {
+fn kind(span: &Span, tags: &mut Tags) -> u64 {
     match span.kind.as_deref() {
-        Some("SERVER") => 2,
-        Some("CLIENT") => 3,
-        Some("PRODUCER") => 4,
-        Some("CONSUMER") => 5,
-        _ => i64::from(tags.remove("span.kind").as_deref() == Some("internal")),
+        Some("SERVER") => span_kind::SERVER,
+        Some("CLIENT") => span_kind::CLIENT,
+        Some("PRODUCER") => span_kind::PRODUCER,
+        Some("CONSUMER") => span_kind::CONSUMER,
+        _ if tags.remove("span.kind").as_deref() == Some("internal") => span_kind::INTERNAL,
+        _ => span_kind::UNSPECIFIED,
     }
 }
 
 fn put_status(out: &mut Vec<u8>, tags: &mut Tags) {
-    let (mut code, mut message) = (0, String::new());
+    let (mut code, mut message) = (status_code::UNSET, String::new());
     if let Some(name) = tags.remove("otel.status_code") {
         code = match name.as_str() {
-            "STATUS_CODE_OK" | "Ok" => 1,
-            "STATUS_CODE_ERROR" | "Error" => 2,
-            _ => 0,
+            "STATUS_CODE_OK" | "Ok" => status_code::OK,
+            "STATUS_CODE_ERROR" | "Error" => status_code::ERROR,
+            _ => status_code::UNSET,
         };
         message = tags.remove("otel.status_description").unwrap_or_default();
     }
     if let Some(error) = tags.get("error") {
-        code = 2;
+        code = status_code::ERROR;
         if error == "true" {
             tags.remove("error");
         }
     }
-    if code != 0 || !message.is_empty() {
-        put_message(out, delimited(15), message.len() + 4, |out| {
-            put_text(out, delimited(2), &message);
-            put_integer(out, varint(3), code);
+    if code != status_code::UNSET || !message.is_empty() {
+        put_message(out, delimited(span::STATUS), message.len() + 4, |out| {
+            put_text(out, delimited(status::MESSAGE), &message);
+            put_integer(out, varint(status::CODE), code as i64);
         });
     }
 }
@@ -269,12 +289,12 @@ fn put_links(out: &mut Vec<u8>, tags: &mut Tags) {
         let (state, rest) = (next(), next());
         let (Ok(trace), Ok(span)) = ids else { continue };
         let Some((attributes, dropped)) = details(rest) else { continue };
-        put_message(out, delimited(13), 60, |out| {
-            put_bytes(out, delimited(1), &trace.to_be_bytes());
-            put_bytes(out, delimited(2), &span.to_be_bytes());
-            put_text(out, delimited(3), state);
-            put_json(out, 4, &attributes);
-            put_integer(out, varint(5), dropped as i64);
+        put_message(out, delimited(span::LINKS), 60, |out| {
+            put_bytes(out, delimited(link::TRACE_ID), &trace.to_be_bytes());
+            put_bytes(out, delimited(link::SPAN_ID), &span.to_be_bytes());
+            put_text(out, delimited(link::TRACE_STATE), state);
+            put_json(out, link::ATTRIBUTES, &attributes);
+            put_integer(out, varint(link::DROPPED_ATTRIBUTES_COUNT), dropped as i64);
         });
         tags.remove(&name);
     }
@@ -282,14 +302,14 @@ fn put_links(out: &mut Vec<u8>, tags: &mut Tags) {
 
 /// Writes an event. Exporters of OpenTelemetry append its attributes: `name|{attributes}|dropped`.
 fn put_event(out: &mut Vec<u8>, annotation: &Annotation) {
-    put_time(out, 1, annotation.timestamp);
+    put_time(out, event::TIME_UNIX_NANO, annotation.timestamp);
     let parts = annotation.value.split_once('|').and_then(|(name, rest)| Some((name, details(rest)?)));
     let Some((name, (attributes, dropped))) = parts else {
-        return put_text(out, delimited(2), &annotation.value);
+        return put_text(out, delimited(event::NAME), &annotation.value);
     };
-    put_text(out, delimited(2), name);
-    put_json(out, 3, &attributes);
-    put_integer(out, varint(4), dropped as i64);
+    put_text(out, delimited(event::NAME), name);
+    put_json(out, event::ATTRIBUTES, &attributes);
+    put_integer(out, varint(event::DROPPED_ATTRIBUTES_COUNT), dropped as i64);
 }
 
 type Json = serde_json::Map<String, serde_json::Value>;
@@ -300,7 +320,7 @@ fn details(text: &str) -> Option<(Json, u64)> {
     Some((serde_json::from_str(attributes).ok()?, dropped.parse::<u32>().ok()?.into()))
 }
 
-fn put_json(out: &mut Vec<u8>, field: u8, attributes: &Json) {
+fn put_json(out: &mut Vec<u8>, field: u64, attributes: &Json) {
     for (name, value) in attributes {
         let value = match value {
             serde_json::Value::String(text) => AnyValue::text(text),
@@ -347,7 +367,7 @@ fn read(text: &str) -> AnyValue<'static> {
 }
 
 /// Writes a time in microseconds as nanoseconds.
-fn put_time(out: &mut Vec<u8>, field: u8, time_us: u64) {
+fn put_time(out: &mut Vec<u8>, field: u64, time_us: u64) {
     out.push(fixed64(field));
     out.extend(time_us.saturating_mul(1000).to_le_bytes());
 }

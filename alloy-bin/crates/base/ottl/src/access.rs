@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 
+use alloy_formats::proto::otlp::metric;
+use alloy_formats::proto::otlp::number_point::{AS_DOUBLE, AS_INT};
+use alloy_formats::protobuf::tag;
 use alloy_formats::wire::unzigzag;
 use alloy_formats::{hex, put_varint, unhex, zigzag};
 
@@ -11,7 +14,7 @@ use crate::fields::{
     read_integer, read_text, text_field, varint_field, varint_list,
 };
 use crate::message::{Message, Read};
-use crate::metric;
+use crate::metric::{data_field, type_of};
 use crate::paths::{Kind, Leaf, Number};
 use crate::problem::Fault;
 use crate::time::Time;
@@ -113,9 +116,9 @@ impl Access {
                 )
             }
             Kind::Messages(name) => messages(message, number, name),
-            Kind::MetricType => Value::Int(metric::type_of(message)),
+            Kind::MetricType => Value::Int(type_of(message)),
             Kind::Temporality | Kind::Monotonic | Kind::DataPoints => {
-                let data = metric::data_field(message);
+                let data = data_field(message);
                 let Some(data) = data.filter(|data| self.leaf.kind.is_in(*data)) else { return Value::Nil };
                 message.look(data, |data| match self.leaf.kind {
                     Kind::Temporality => data.read(number, read_integer).unwrap_or(Value::Int(0)),
@@ -186,7 +189,7 @@ impl Access {
             }
             (Kind::IntPoint | Kind::DoublePoint, _) => {
                 let field = self.field(number, value)?;
-                message.set(if number == 4 { 6 } else { 4 }, None);
+                message.set(if number == AS_DOUBLE { AS_INT } else { AS_DOUBLE }, None);
                 message.set(number, field);
             }
             (Kind::Messages(name), _) => {
@@ -243,7 +246,7 @@ impl Access {
 
     /// Sets a field of the message with a metric's data.
     fn set_in_data<'b>(&self, metric: &mut Message<'b>, number: u64, value: Value<'b>) -> Result<(), Fault> {
-        let data = metric::data_field(metric).filter(|data| self.leaf.kind.is_in(*data));
+        let data = data_field(metric).filter(|data| self.leaf.kind.is_in(*data));
         match (self.leaf.kind, value) {
             (Kind::Temporality, Value::Int(value)) => {
                 if let Some(data) = data {
@@ -285,7 +288,7 @@ impl Access {
             (Kind::Fixed32, Value::Int(value)) => {
                 let value = u32::try_from(value).map_err(|_| format!("{value} does not fit into 32 bits"))?;
                 let mut out = Vec::with_capacity(6);
-                put_varint(&mut out, number << 3 | 5);
+                put_varint(&mut out, tag::of(number, tag::I32));
                 out.extend(value.to_le_bytes());
                 Some(out)
             }
@@ -360,8 +363,10 @@ impl Kind {
     /// True if a metric with its data in this field has the field of this kind.
     fn is_in(self, data: u64) -> bool {
         match self {
-            Kind::Temporality => matches!(data, 7 | 9 | 10),
-            Kind::Monotonic => data == 7,
+            Kind::Temporality => {
+                matches!(data, metric::SUM | metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM)
+            }
+            Kind::Monotonic => data == metric::SUM,
             _ => true,
         }
     }

@@ -7,6 +7,7 @@ use crate::message::{Message, pair_field};
 use crate::metric::data_field;
 use crate::problem::Fault;
 use crate::value::Value;
+use alloy_formats::proto::otlp::{data_point, metric, metric_data, number_point, temporality};
 
 /// The way in which several values become one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,13 +71,6 @@ impl Aggregation {
     }
 }
 
-/// The fields of a number point.
-const START: u64 = 2;
-const TIME: u64 = 3;
-const DOUBLE: u64 = 4;
-const INT: u64 = 6;
-const ATTRIBUTES: u64 = 7;
-
 /// Joins the data points of a gauge or a sum that have the same attributes and the same time. Only the
 /// attributes `kept` are compared and kept; `None` is all of them.
 pub(crate) fn aggregate(
@@ -85,26 +79,27 @@ pub(crate) fn aggregate(
     kept: Option<&[&str]>,
 ) -> Result<(), Fault> {
     let data = match data_field(metric) {
-        Some(data @ (5 | 7)) => data,
+        Some(data @ (metric::GAUGE | metric::SUM)) => data,
         _ => return Err("only gauges and sums can be aggregated here".into()),
     };
-    let is_delta = metric.look(data, |data| matches!(data.read(2, read_integer), Some(Value::Int(1))));
+    let temporality = metric.look(data, |data| data.read(metric_data::AGGREGATION_TEMPORALITY, read_integer));
+    let is_delta = matches!(temporality, Some(Value::Int(value)) if value as u64 == temporality::DELTA);
     let mut groups: Vec<Vec<Message<'_>>> = Vec::new();
     let mut places = HashMap::new();
-    for mut point in metric.inner(data).take(1) {
+    for mut point in metric.inner(data).take(metric_data::DATA_POINTS) {
         if let Some(kept) = kept {
-            let mut attributes = point.entries(ATTRIBUTES);
+            let mut attributes = point.entries(number_point::ATTRIBUTES);
             attributes.retain(|key| kept.contains(&key));
             if attributes.is_changed() {
-                point.set_entries(ATTRIBUTES, &attributes);
+                point.set_entries(number_point::ATTRIBUTES, &attributes);
             }
         }
         let int = |number| match point.read(number, read_integer) {
             Some(Value::Int(value)) => value,
             _ => 0,
         };
-        let start = if is_delta { int(START) } else { 0 };
-        let key = (series(&point), int(TIME), start);
+        let start = if is_delta { int(data_point::START_TIME_UNIX_NANO) } else { 0 };
+        let key = (series(&point), int(data_point::TIME_UNIX_NANO), start);
         let place = *places.entry(key).or_insert_with(|| {
             groups.push(Vec::new());
             groups.len() - 1
@@ -112,15 +107,15 @@ pub(crate) fn aggregate(
         groups[place].push(point);
     }
     let joined = groups.into_iter().map(|points| join(points, aggregation)).collect();
-    metric.inner(data).put(1, joined);
+    metric.inner(data).put(metric_data::DATA_POINTS, joined);
     Ok(())
 }
 
 /// Returns the encoded attributes of a point, without regard to their order.
 fn series(point: &Message<'_>) -> Vec<u8> {
-    let attributes = point.entries(ATTRIBUTES);
+    let attributes = point.entries(number_point::ATTRIBUTES);
     let mut pairs: Vec<Vec<u8>> =
-        attributes.iter().map(|(key, value)| pair_field(ATTRIBUTES, key, value)).collect();
+        attributes.iter().map(|(key, value)| pair_field(number_point::ATTRIBUTES, key, value)).collect();
     pairs.sort_unstable();
     pairs.concat()
 }
@@ -130,15 +125,16 @@ fn join<'b>(mut points: Vec<Message<'b>>, aggregation: Aggregation) -> Message<'
     if points.len() == 1 {
         return points.remove(0);
     }
-    let values = points.iter().map(|point| match point.read(INT, read_integer) {
+    let values = points.iter().map(|point| match point.read(number_point::AS_INT, read_integer) {
         Some(value) => value,
-        None => point.read(DOUBLE, read_double).unwrap_or(Value::Double(0.0)),
+        None => point.read(number_point::AS_DOUBLE, read_double).unwrap_or(Value::Double(0.0)),
     });
     let values: Vec<Value<'_>> = values.collect();
-    let starts = points.iter().filter_map(|point| match point.read(START, read_integer) {
-        Some(Value::Int(value)) => Some(value as u64),
-        _ => None,
-    });
+    let starts =
+        points.iter().filter_map(|point| match point.read(data_point::START_TIME_UNIX_NANO, read_integer) {
+            Some(Value::Int(value)) => Some(value as u64),
+            _ => None,
+        });
     let start = starts.min();
     let mut first = points.swap_remove(0);
     if let Value::Int(_) = values[0] {
@@ -148,7 +144,7 @@ fn join<'b>(mut points: Vec<Message<'b>>, aggregation: Aggregation) -> Message<'
             _ => 0,
         };
         let mut ints: Vec<i64> = values.iter().map(int).collect();
-        first.set_fixed64(INT, aggregation.ints(&mut ints) as u64);
+        first.set_fixed64(number_point::AS_INT, aggregation.ints(&mut ints) as u64);
     } else {
         let double = |value: &Value<'_>| match value {
             Value::Int(value) => *value as f64,
@@ -156,10 +152,10 @@ fn join<'b>(mut points: Vec<Message<'b>>, aggregation: Aggregation) -> Message<'
             _ => 0.0,
         };
         let mut doubles: Vec<f64> = values.iter().map(double).collect();
-        first.set_fixed64(DOUBLE, aggregation.doubles(&mut doubles).to_bits());
+        first.set_fixed64(number_point::AS_DOUBLE, aggregation.doubles(&mut doubles).to_bits());
     }
     if let Some(start) = start {
-        first.set_fixed64(START, start);
+        first.set_fixed64(data_point::START_TIME_UNIX_NANO, start);
     }
     first
 }

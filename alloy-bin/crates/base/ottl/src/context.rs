@@ -1,5 +1,6 @@
 //! Contexts: for what a statement is executed, and what it can reach from there.
 
+use alloy_formats::proto::otlp::metric;
 use alloy_formats::telemetry::Signal;
 
 use crate::map::Map;
@@ -103,10 +104,10 @@ impl Point {
     /// Returns the kind of the data points in this field of a metric.
     pub(crate) fn in_field(number: u64) -> Option<Self> {
         match number {
-            5 | 7 => Some(Point::Number),
-            9 => Some(Point::Histogram),
-            10 => Some(Point::Exponential),
-            11 => Some(Point::Summary),
+            metric::GAUGE | metric::SUM => Some(Point::Number),
+            metric::HISTOGRAM => Some(Point::Histogram),
+            metric::EXPONENTIAL_HISTOGRAM => Some(Point::Exponential),
+            metric::SUMMARY => Some(Point::Summary),
             _ => None,
         }
     }

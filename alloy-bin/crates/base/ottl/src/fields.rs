@@ -1,6 +1,7 @@
 //! Reads and writes the fields of messages by their types in protobuf. Functions that return an `Option` leave
 //! out default values.
 
+use alloy_formats::protobuf::tag;
 use alloy_formats::put_varint;
 use alloy_formats::wire::{Field, packed_varints};
 
@@ -23,14 +24,14 @@ pub(crate) fn id_field(number: u64, id: &[u8]) -> Option<Vec<u8>> {
 
 pub(crate) fn varint_field(number: u64, value: u64) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(4);
-    put_varint(&mut out, number << 3);
+    put_varint(&mut out, tag::of(number, tag::VARINT));
     put_varint(&mut out, value);
     Some(out).filter(|_| value != 0)
 }
 
 pub(crate) fn fixed64_field(number: u64, bits: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(10);
-    put_varint(&mut out, number << 3 | 1);
+    put_varint(&mut out, tag::of(number, tag::I64));
     out.extend(bits.to_le_bytes());
     out
 }

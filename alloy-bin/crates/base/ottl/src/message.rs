@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use alloy_formats::proto::otlp::key_value;
+use alloy_formats::protobuf::tag;
 use alloy_formats::put_varint;
 use alloy_formats::wire::{Field, Fields, WholeField, pair};
 
@@ -414,7 +416,7 @@ impl<'b> Message<'b> {
 
 /// Writes a string, bytes or message field.
 pub(crate) fn put_delimited(out: &mut Vec<u8>, number: u64, content: &[u8]) {
-    put_varint(out, number << 3 | 2);
+    put_varint(out, tag::of(number, tag::LEN));
     put_varint(out, content.len() as u64);
     out.extend_from_slice(content);
 }
@@ -422,10 +424,10 @@ pub(crate) fn put_delimited(out: &mut Vec<u8>, number: u64, content: &[u8]) {
 /// Returns a field with a `KeyValue` message.
 pub(crate) fn pair_field(number: u64, key: &str, value: &Value<'_>) -> Vec<u8> {
     let mut pair = Vec::with_capacity(key.len() + 16);
-    put_delimited(&mut pair, 1, key.as_bytes());
+    put_delimited(&mut pair, key_value::KEY, key.as_bytes());
     let mut encoded = Vec::with_capacity(16);
     value.write(&mut encoded);
-    put_delimited(&mut pair, 2, &encoded);
+    put_delimited(&mut pair, key_value::VALUE, &encoded);
     let mut out = Vec::with_capacity(pair.len() + 4);
     put_delimited(&mut out, number, &pair);
     out

@@ -1,9 +1,11 @@
 //! Metrics: the field of their data depends on their type.
 
 use crate::message::Message;
+use alloy_formats::proto::otlp::metric;
 
 /// The fields of a metric that contain its data, in the order of the numbers of the types.
-const DATA: [u64; 5] = [5, 7, 9, 10, 11];
+const DATA: [u64; 5] =
+    [metric::GAUGE, metric::SUM, metric::HISTOGRAM, metric::EXPONENTIAL_HISTOGRAM, metric::SUMMARY];
 
 /// Returns the number of the field with the metric's data.
 pub(crate) fn data_field(metric: &Message<'_>) -> Option<u64> {

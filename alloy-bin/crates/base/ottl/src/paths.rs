@@ -1,8 +1,10 @@
 //! Paths: the fields of each context by name, and where they are in the messages.
-//!
-//! Source of the field numbers: <https://github.com/open-telemetry/opentelemetry-proto>, 1.9.
 
 use crate::context::Context;
+use alloy_formats::proto::otlp::{
+    buckets, data_point, event, exponential_point, histogram_point, log_record, metric, metric_data,
+    number_point, resource, resource_items, scope, scope_items, span, status, summary_point,
+};
 
 /// A field that statements can name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,109 +85,150 @@ const fn point(name: &'static str, numbers: [u64; 4], kind: Kind) -> Leaf {
     Leaf { name, inner: None, number: Number::PerPoint(numbers), kind }
 }
 
+/// The number of a field that does not exist.
+const NONE: u64 = 0;
+
 /// The cache, which exists in every context.
-pub(crate) const CACHE: Leaf = leaf("cache", 0, Kind::Cache);
+pub(crate) const CACHE: Leaf = leaf("cache", NONE, Kind::Cache);
 
 const RESOURCE: &[Leaf] = &[
-    inside("attributes", 1, 1, Kind::Map),
-    inside("dropped_attributes_count", 1, 2, Kind::Varint),
-    leaf("schema_url", 3, Kind::Text),
+    inside("attributes", resource_items::RESOURCE, resource::ATTRIBUTES, Kind::Map),
+    inside(
+        "dropped_attributes_count",
+        resource_items::RESOURCE,
+        resource::DROPPED_ATTRIBUTES_COUNT,
+        Kind::Varint,
+    ),
+    leaf("schema_url", resource_items::SCHEMA_URL, Kind::Text),
 ];
 
 const SCOPE: &[Leaf] = &[
-    inside("name", 1, 1, Kind::Text),
-    inside("version", 1, 2, Kind::Text),
-    inside("attributes", 1, 3, Kind::Map),
-    inside("dropped_attributes_count", 1, 4, Kind::Varint),
-    leaf("schema_url", 3, Kind::Text),
+    inside("name", scope_items::SCOPE, scope::NAME, Kind::Text),
+    inside("version", scope_items::SCOPE, scope::VERSION, Kind::Text),
+    inside("attributes", scope_items::SCOPE, scope::ATTRIBUTES, Kind::Map),
+    inside("dropped_attributes_count", scope_items::SCOPE, scope::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf("schema_url", scope_items::SCHEMA_URL, Kind::Text),
 ];
 
 const SPAN: &[Leaf] = &[
-    leaf("attributes", 9, Kind::Map),
-    leaf("name", 5, Kind::Text),
-    leaf("kind", 6, Kind::Varint),
-    leaf("kind.string", 6, Kind::NameOfSpan),
-    leaf("kind.deprecated_string", 6, Kind::OldNameOfSpan),
-    inside("status.code", 15, 3, Kind::Varint),
-    inside("status.message", 15, 2, Kind::Text),
-    leaf("trace_id", 1, Kind::Id(16)),
-    leaf("trace_id.string", 1, Kind::HexId(16)),
-    leaf("span_id", 2, Kind::Id(8)),
-    leaf("span_id.string", 2, Kind::HexId(8)),
-    leaf("trace_state", 3, Kind::TraceState),
-    leaf("parent_span_id", 4, Kind::Id(8)),
-    leaf("parent_span_id.string", 4, Kind::HexId(8)),
-    leaf("start_time_unix_nano", 7, Kind::Fixed64),
-    leaf("end_time_unix_nano", 8, Kind::Fixed64),
-    leaf("start_time", 7, Kind::Time),
-    leaf("end_time", 8, Kind::Time),
-    leaf("dropped_attributes_count", 10, Kind::Varint),
-    leaf("events", 11, Kind::Messages("events")),
-    leaf("dropped_events_count", 12, Kind::Varint),
-    leaf("links", 13, Kind::Messages("links")),
-    leaf("dropped_links_count", 14, Kind::Varint),
-    leaf("flags", 16, Kind::Fixed32),
+    leaf("attributes", span::ATTRIBUTES, Kind::Map),
+    leaf("name", span::NAME, Kind::Text),
+    leaf("kind", span::KIND, Kind::Varint),
+    leaf("kind.string", span::KIND, Kind::NameOfSpan),
+    leaf("kind.deprecated_string", span::KIND, Kind::OldNameOfSpan),
+    inside("status.code", span::STATUS, status::CODE, Kind::Varint),
+    inside("status.message", span::STATUS, status::MESSAGE, Kind::Text),
+    leaf("trace_id", span::TRACE_ID, Kind::Id(16)),
+    leaf("trace_id.string", span::TRACE_ID, Kind::HexId(16)),
+    leaf("span_id", span::SPAN_ID, Kind::Id(8)),
+    leaf("span_id.string", span::SPAN_ID, Kind::HexId(8)),
+    leaf("trace_state", span::TRACE_STATE, Kind::TraceState),
+    leaf("parent_span_id", span::PARENT_SPAN_ID, Kind::Id(8)),
+    leaf("parent_span_id.string", span::PARENT_SPAN_ID, Kind::HexId(8)),
+    leaf("start_time_unix_nano", span::START_TIME_UNIX_NANO, Kind::Fixed64),
+    leaf("end_time_unix_nano", span::END_TIME_UNIX_NANO, Kind::Fixed64),
+    leaf("start_time", span::START_TIME_UNIX_NANO, Kind::Time),
+    leaf("end_time", span::END_TIME_UNIX_NANO, Kind::Time),
+    leaf("dropped_attributes_count", span::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf("events", span::EVENTS, Kind::Messages("events")),
+    leaf("dropped_events_count", span::DROPPED_EVENTS_COUNT, Kind::Varint),
+    leaf("links", span::LINKS, Kind::Messages("links")),
+    leaf("dropped_links_count", span::DROPPED_LINKS_COUNT, Kind::Varint),
+    leaf("flags", span::FLAGS, Kind::Fixed32),
 ];
 
 const SPAN_EVENT: &[Leaf] = &[
-    leaf("attributes", 3, Kind::Map),
-    leaf("name", 2, Kind::Text),
-    leaf("time_unix_nano", 1, Kind::Fixed64),
-    leaf("time", 1, Kind::Time),
-    leaf("dropped_attributes_count", 4, Kind::Varint),
+    leaf("attributes", event::ATTRIBUTES, Kind::Map),
+    leaf("name", event::NAME, Kind::Text),
+    leaf("time_unix_nano", event::TIME_UNIX_NANO, Kind::Fixed64),
+    leaf("time", event::TIME_UNIX_NANO, Kind::Time),
+    leaf("dropped_attributes_count", event::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
 ];
 
 const LOG: &[Leaf] = &[
-    leaf("attributes", 6, Kind::Map),
-    leaf("body", 5, Kind::Any),
-    leaf("body.string", 5, Kind::AnyText),
-    leaf("severity_number", 2, Kind::Varint),
-    leaf("severity_text", 3, Kind::Text),
-    leaf("time_unix_nano", 1, Kind::Fixed64),
-    leaf("observed_time_unix_nano", 11, Kind::Fixed64),
-    leaf("time", 1, Kind::Time),
-    leaf("observed_time", 11, Kind::Time),
-    leaf("dropped_attributes_count", 7, Kind::Varint),
-    leaf("flags", 8, Kind::Fixed32),
-    leaf("trace_id", 9, Kind::Id(16)),
-    leaf("trace_id.string", 9, Kind::HexId(16)),
-    leaf("span_id", 10, Kind::Id(8)),
-    leaf("span_id.string", 10, Kind::HexId(8)),
-    leaf("event_name", 12, Kind::Text),
+    leaf("attributes", log_record::ATTRIBUTES, Kind::Map),
+    leaf("body", log_record::BODY, Kind::Any),
+    leaf("body.string", log_record::BODY, Kind::AnyText),
+    leaf("severity_number", log_record::SEVERITY_NUMBER, Kind::Varint),
+    leaf("severity_text", log_record::SEVERITY_TEXT, Kind::Text),
+    leaf("time_unix_nano", log_record::TIME_UNIX_NANO, Kind::Fixed64),
+    leaf("observed_time_unix_nano", log_record::OBSERVED_TIME_UNIX_NANO, Kind::Fixed64),
+    leaf("time", log_record::TIME_UNIX_NANO, Kind::Time),
+    leaf("observed_time", log_record::OBSERVED_TIME_UNIX_NANO, Kind::Time),
+    leaf("dropped_attributes_count", log_record::DROPPED_ATTRIBUTES_COUNT, Kind::Varint),
+    leaf("flags", log_record::FLAGS, Kind::Fixed32),
+    leaf("trace_id", log_record::TRACE_ID, Kind::Id(16)),
+    leaf("trace_id.string", log_record::TRACE_ID, Kind::HexId(16)),
+    leaf("span_id", log_record::SPAN_ID, Kind::Id(8)),
+    leaf("span_id.string", log_record::SPAN_ID, Kind::HexId(8)),
+    leaf("event_name", log_record::EVENT_NAME, Kind::Text),
 ];
 
 const METRIC: &[Leaf] = &[
-    leaf("name", 1, Kind::Text),
-    leaf("description", 2, Kind::Text),
-    leaf("unit", 3, Kind::Text),
-    leaf("type", 0, Kind::MetricType),
-    leaf("aggregation_temporality", 2, Kind::Temporality),
-    leaf("is_monotonic", 3, Kind::Monotonic),
-    leaf("data_points", 1, Kind::DataPoints),
-    leaf("metadata", 12, Kind::Map),
+    leaf("name", metric::NAME, Kind::Text),
+    leaf("description", metric::DESCRIPTION, Kind::Text),
+    leaf("unit", metric::UNIT, Kind::Text),
+    leaf("type", NONE, Kind::MetricType),
+    leaf("aggregation_temporality", metric_data::AGGREGATION_TEMPORALITY, Kind::Temporality),
+    leaf("is_monotonic", metric_data::IS_MONOTONIC, Kind::Monotonic),
+    leaf("data_points", metric_data::DATA_POINTS, Kind::DataPoints),
+    leaf("metadata", metric::METADATA, Kind::Map),
 ];
 
 const DATA_POINT: &[Leaf] = &[
-    point("attributes", [7, 9, 1, 7], Kind::Map),
-    point("start_time_unix_nano", [2, 2, 2, 2], Kind::Fixed64),
-    point("time_unix_nano", [3, 3, 3, 3], Kind::Fixed64),
-    point("start_time", [2, 2, 2, 2], Kind::Time),
-    point("time", [3, 3, 3, 3], Kind::Time),
-    point("value_double", [4, 0, 0, 0], Kind::DoublePoint),
-    point("value_int", [6, 0, 0, 0], Kind::IntPoint),
-    point("exemplars", [5, 8, 11, 0], Kind::Messages("exemplars")),
-    point("flags", [8, 10, 10, 8], Kind::Varint),
-    point("count", [0, 4, 4, 4], Kind::Fixed64),
-    point("sum", [0, 5, 5, 5], Kind::Double),
-    point("bucket_counts", [0, 6, 0, 0], Kind::Fixed64List),
-    point("explicit_bounds", [0, 7, 0, 0], Kind::DoubleList),
-    point("scale", [0, 0, 6, 0], Kind::Sint),
-    point("zero_count", [0, 0, 7, 0], Kind::Fixed64),
-    Leaf { inner: Some(8), ..point("positive.offset", [0, 0, 1, 0], Kind::Sint) },
-    Leaf { inner: Some(8), ..point("positive.bucket_counts", [0, 0, 2, 0], Kind::VarintList) },
-    Leaf { inner: Some(9), ..point("negative.offset", [0, 0, 1, 0], Kind::Sint) },
-    Leaf { inner: Some(9), ..point("negative.bucket_counts", [0, 0, 2, 0], Kind::VarintList) },
-    point("quantile_values", [0, 0, 0, 6], Kind::Messages("quantile values")),
+    point(
+        "attributes",
+        [
+            number_point::ATTRIBUTES,
+            histogram_point::ATTRIBUTES,
+            exponential_point::ATTRIBUTES,
+            summary_point::ATTRIBUTES,
+        ],
+        Kind::Map,
+    ),
+    point("start_time_unix_nano", [data_point::START_TIME_UNIX_NANO; 4], Kind::Fixed64),
+    point("time_unix_nano", [data_point::TIME_UNIX_NANO; 4], Kind::Fixed64),
+    point("start_time", [data_point::START_TIME_UNIX_NANO; 4], Kind::Time),
+    point("time", [data_point::TIME_UNIX_NANO; 4], Kind::Time),
+    point("value_double", [number_point::AS_DOUBLE, NONE, NONE, NONE], Kind::DoublePoint),
+    point("value_int", [number_point::AS_INT, NONE, NONE, NONE], Kind::IntPoint),
+    point(
+        "exemplars",
+        [number_point::EXEMPLARS, histogram_point::EXEMPLARS, exponential_point::EXEMPLARS, NONE],
+        Kind::Messages("exemplars"),
+    ),
+    point(
+        "flags",
+        [number_point::FLAGS, histogram_point::FLAGS, exponential_point::FLAGS, summary_point::FLAGS],
+        Kind::Varint,
+    ),
+    point("count", [NONE, data_point::COUNT, data_point::COUNT, data_point::COUNT], Kind::Fixed64),
+    point("sum", [NONE, data_point::SUM, data_point::SUM, data_point::SUM], Kind::Double),
+    point("bucket_counts", [NONE, histogram_point::BUCKET_COUNTS, NONE, NONE], Kind::Fixed64List),
+    point("explicit_bounds", [NONE, histogram_point::EXPLICIT_BOUNDS, NONE, NONE], Kind::DoubleList),
+    point("scale", [NONE, NONE, exponential_point::SCALE, NONE], Kind::Sint),
+    point("zero_count", [NONE, NONE, exponential_point::ZERO_COUNT, NONE], Kind::Fixed64),
+    Leaf {
+        inner: Some(exponential_point::POSITIVE),
+        ..point("positive.offset", [NONE, NONE, buckets::OFFSET, NONE], Kind::Sint)
+    },
+    Leaf {
+        inner: Some(exponential_point::POSITIVE),
+        ..point("positive.bucket_counts", [NONE, NONE, buckets::BUCKET_COUNTS, NONE], Kind::VarintList)
+    },
+    Leaf {
+        inner: Some(exponential_point::NEGATIVE),
+        ..point("negative.offset", [NONE, NONE, buckets::OFFSET, NONE], Kind::Sint)
+    },
+    Leaf {
+        inner: Some(exponential_point::NEGATIVE),
+        ..point("negative.bucket_counts", [NONE, NONE, buckets::BUCKET_COUNTS, NONE], Kind::VarintList)
+    },
+    point(
+        "quantile_values",
+        [NONE, NONE, NONE, summary_point::QUANTILE_VALUES],
+        Kind::Messages("quantile values"),
+    ),
 ];
 
 /// Returns the fields of a context, the most used ones first.

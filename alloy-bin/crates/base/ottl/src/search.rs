@@ -1,6 +1,7 @@
 //! Finds the items for which a condition holds. Conditions change nothing, so a message is read where it is, and
 //! only what is left out makes a copy necessary.
 
+use alloy_formats::proto::otlp::{export_request, metric_data, resource_items, scope_items, span};
 use alloy_formats::wire::{Fields, WholeField};
 
 use crate::context::{Context, Point, Scene};
@@ -8,7 +9,7 @@ use crate::message::{Message, put_delimited};
 use crate::metric::data_field;
 use crate::problem::Fault;
 use crate::statements::Memory;
-use crate::walk::{EVENTS, INNER, POINTS, scene};
+use crate::walk::scene;
 
 /// A function that is called for each item. It returns true for an item that is wanted.
 pub(crate) type Judge<'j, 'b> = dyn FnMut(&mut Scene<'_, 'b>, &mut Memory) -> Result<bool, Fault> + 'j;
@@ -22,7 +23,7 @@ pub(crate) fn search<'b>(
     judge: &mut Judge<'_, 'b>,
 ) -> Result<Vec<&'b [u8]>, Fault> {
     let mut search = Search { context, memory, judge, found: Vec::new() };
-    for resource in messages(request, INNER[0]) {
+    for resource in messages(request, export_request::RESOURCES) {
         search.resource(resource)?;
     }
     Ok(search.found)
@@ -66,14 +67,16 @@ impl<'b> Search<'_, 'b> {
         if self.context == Context::Resource {
             let mut resource = Message::of(&field);
             let [one, two, three] = &mut <[Message<'_>; 3]>::default();
-            if self.judge([&mut resource, one, two, three], Point::Number)? || !resource.has(INNER[1]) {
+            if self.judge([&mut resource, one, two, three], Point::Number)?
+                || !resource.has(resource_items::SCOPES)
+            {
                 self.found.push(field.whole);
             }
             return Ok(());
         }
         let (content, begin, mut has_rest) = (field.content().unwrap_or_default(), self.found.len(), false);
-        let mut resource = Message::without(content, INNER[1]);
-        for scope in messages(content, INNER[1]) {
+        let mut resource = Message::without(content, resource_items::SCOPES);
+        for scope in messages(content, resource_items::SCOPES) {
             has_rest |= self.scope(&mut resource, scope)?;
         }
         self.sum_up(begin, has_rest, field);
@@ -86,10 +89,11 @@ impl<'b> Search<'_, 'b> {
         if self.context == Context::Scope {
             let mut scope = Message::of(&field);
             let [one, two] = &mut <[Message<'_>; 2]>::default();
-            has_rest = !self.judge([resource, &mut scope, one, two], Point::Number)? && scope.has(INNER[2]);
+            has_rest = !self.judge([resource, &mut scope, one, two], Point::Number)?
+                && scope.has(scope_items::ITEMS);
         } else {
-            let mut scope = Message::without(content, INNER[2]);
-            for item in messages(content, INNER[2]) {
+            let mut scope = Message::without(content, scope_items::ITEMS);
+            for item in messages(content, scope_items::ITEMS) {
                 has_rest |= self.item([resource, &mut scope], item)?;
             }
         }
@@ -104,7 +108,7 @@ impl<'b> Search<'_, 'b> {
         let mut item = Message::of(&field);
         match self.context {
             Context::SpanEvent => {
-                for event in messages(content, EVENTS) {
+                for event in messages(content, span::EVENTS) {
                     if self.judge([resource, scope, &mut item, &mut Message::of(&event)], Point::Number)? {
                         self.found.push(event.whole);
                     }
@@ -117,8 +121,8 @@ impl<'b> Search<'_, 'b> {
                 let (begin, mut has_rest) = (self.found.len(), false);
                 let data =
                     messages(content, number).last().and_then(|data| data.content()).unwrap_or_default();
-                *item.inner(number) = Message::without(data, POINTS);
-                for one in messages(data, POINTS) {
+                *item.inner(number) = Message::without(data, metric_data::DATA_POINTS);
+                for one in messages(data, metric_data::DATA_POINTS) {
                     if self.judge([resource, scope, &mut item, &mut Message::of(&one)], point)? {
                         self.found.push(one.whole);
                     } else {

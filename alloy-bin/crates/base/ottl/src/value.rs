@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use alloy_formats::proto::otlp::{any_value, array_value, key_value_list};
+use alloy_formats::protobuf::tag::{fixed64, varint};
 use alloy_formats::put_varint;
 use alloy_formats::wire::{Field, Fields};
 
@@ -54,24 +56,28 @@ impl<'b> Value<'b> {
     pub(crate) fn read(any: &'b [u8]) -> Self {
         let known = Fields::of(any).flatten().filter_map(|field| {
             Some(match field {
-                (1, Field::Bytes(text)) => Value::Text(std::str::from_utf8(text).unwrap_or_default().into()),
-                (2, Field::Varint(value)) => Value::Bool(value != 0),
-                (3, Field::Varint(value)) => Value::Int(value as i64),
-                (4, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
-                (5, Field::Bytes(list)) => {
+                (any_value::STRING_VALUE, Field::Bytes(text)) => {
+                    Value::Text(std::str::from_utf8(text).unwrap_or_default().into())
+                }
+                (any_value::BOOL_VALUE, Field::Varint(value)) => Value::Bool(value != 0),
+                (any_value::INT_VALUE, Field::Varint(value)) => Value::Int(value as i64),
+                (any_value::DOUBLE_VALUE, Field::Fixed64(bits)) => Value::Double(f64::from_bits(bits)),
+                (any_value::ARRAY_VALUE, Field::Bytes(list)) => {
                     let members = Fields::of(list).flatten().filter_map(|field| match field {
-                        (1, Field::Bytes(member)) => Some(Value::read(member)),
+                        (array_value::VALUES, Field::Bytes(member)) => Some(Value::read(member)),
                         _ => None,
                     });
                     Value::List(members.collect())
                 }
-                (6, Field::Bytes(object)) => {
+                (any_value::KVLIST_VALUE, Field::Bytes(object)) => {
                     let mut map = Map::default();
                     let fields = Fields::whole(object).flatten();
-                    fields.filter(|field| field.number == 1).for_each(|field| map.push_received(field));
+                    fields
+                        .filter(|field| field.number == key_value_list::VALUES)
+                        .for_each(|field| map.push_received(field));
                     Value::Map(map)
                 }
-                (7, Field::Bytes(bytes)) => Value::Bytes(bytes.into()),
+                (any_value::BYTES_VALUE, Field::Bytes(bytes)) => Value::Bytes(bytes.into()),
                 _ => return None,
             })
         });
@@ -81,14 +87,14 @@ impl<'b> Value<'b> {
     /// Writes the content of an `AnyValue` message. [`Value::check`] says what cannot be written.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Value::Text(text) => put_delimited(out, 1, text.as_bytes()),
-            Value::Bool(value) => out.extend([2 << 3, u8::from(*value)]),
+            Value::Text(text) => put_delimited(out, any_value::STRING_VALUE, text.as_bytes()),
+            Value::Bool(value) => out.extend([varint(any_value::BOOL_VALUE), u8::from(*value)]),
             Value::Int(value) => {
-                out.push(3 << 3);
+                out.push(varint(any_value::INT_VALUE));
                 put_varint(out, *value as u64);
             }
             Value::Double(value) => {
-                out.push(4 << 3 | 1);
+                out.push(fixed64(any_value::DOUBLE_VALUE));
                 out.extend(value.to_le_bytes());
             }
             Value::List(members) => {
@@ -96,21 +102,23 @@ impl<'b> Value<'b> {
                 for member in members {
                     let mut encoded = Vec::new();
                     member.write(&mut encoded);
-                    put_delimited(&mut list, 1, &encoded);
+                    put_delimited(&mut list, array_value::VALUES, &encoded);
                 }
-                put_delimited(out, 5, &list);
+                put_delimited(out, any_value::ARRAY_VALUE, &list);
             }
             Value::Map(map) => {
                 let mut object = Vec::new();
                 for entry in map.entries() {
                     match &entry.received {
-                        Some(field) if field.number == 1 => object.extend_from_slice(field.whole),
-                        _ => object.extend(pair_field(1, &entry.key, &entry.value)),
+                        Some(field) if field.number == key_value_list::VALUES => {
+                            object.extend_from_slice(field.whole)
+                        }
+                        _ => object.extend(pair_field(key_value_list::VALUES, &entry.key, &entry.value)),
                     }
                 }
-                put_delimited(out, 6, &object);
+                put_delimited(out, any_value::KVLIST_VALUE, &object);
             }
-            Value::Bytes(bytes) => put_delimited(out, 7, bytes),
+            Value::Bytes(bytes) => put_delimited(out, any_value::BYTES_VALUE, bytes),
             Value::Nil | Value::Id(_) | Value::Time(_) | Value::Duration(_) | Value::Messages(..) => {}
         }
     }

@@ -7,16 +7,11 @@ use crate::map::Map;
 use crate::message::Message;
 use crate::metric::data_field;
 use crate::problem::Fault;
+use alloy_formats::proto::otlp::{export_request, metric_data, resource_items, scope_items, span};
 
 /// The largest number of metrics that functions may create for one scope of one message. Without a
 /// limit, `copy_metric()` without a condition would copy its copies forever.
 const CREATED_MAX: usize = 10_000;
-
-/// The messages with the items of a request, of a resource and of a scope.
-pub(crate) const INNER: [u64; 3] = [1, 2, 2];
-/// The field with the events of a span, and the one with the data points of a metric's data.
-pub(crate) const EVENTS: u64 = 11;
-pub(crate) const POINTS: u64 = 1;
 
 /// A function that is called for each item.
 pub(crate) type Visit<'v, 'b> = dyn FnMut(&mut Scene<'_, 'b>) -> Result<(), Fault> + 'v;
@@ -27,20 +22,20 @@ pub(crate) fn walk<'b>(
     context: Context,
     visit: &mut Visit<'_, 'b>,
 ) -> Result<(), Fault> {
-    let mut resources = request.take(INNER[0]);
+    let mut resources = request.take(export_request::RESOURCES);
     for resource in &mut resources {
         if context == Context::Resource {
             let [one, two, three] = &mut <[Message<'_>; 3]>::default();
             visit(&mut scene([resource, one, two, three], Point::Number))?;
             continue;
         }
-        let mut scopes = resource.take(INNER[1]);
+        let mut scopes = resource.take(resource_items::SCOPES);
         for scope in &mut scopes {
             walk_scope(resource, scope, context, visit)?;
         }
-        resource.put(INNER[1], scopes);
+        resource.put(resource_items::SCOPES, scopes);
     }
-    request.put(INNER[0], resources);
+    request.put(export_request::RESOURCES, resources);
     Ok(())
 }
 
@@ -58,23 +53,23 @@ fn walk_scope<'b>(
     if context == Context::Scope {
         return visit(&mut scene([resource, scope, &mut one, &mut two], Point::Number));
     }
-    let mut items = VecDeque::from(scope.take(INNER[2]));
+    let mut items = VecDeque::from(scope.take(scope_items::ITEMS));
     let mut done = Vec::with_capacity(items.len());
     let mut room = CREATED_MAX;
     while let Some(mut item) = items.pop_front() {
         match context {
-            Context::SpanEvent if !item.has(EVENTS) => {}
+            Context::SpanEvent if !item.has(span::EVENTS) => {}
             Context::SpanEvent => {
-                let mut events = item.take(EVENTS);
+                let mut events = item.take(span::EVENTS);
                 for event in &mut events {
                     visit(&mut scene([resource, scope, &mut item, event], Point::Number))?;
                 }
-                item.put(EVENTS, events);
+                item.put(span::EVENTS, events);
             }
             Context::DataPoint => {
                 if let Some(data) = data_field(&item) {
                     let point = Point::in_field(data).expect("a field with data");
-                    let mut points = item.inner(data).take(POINTS);
+                    let mut points = item.inner(data).take(metric_data::DATA_POINTS);
                     for message in &mut points {
                         let mut scene = scene([resource, scope, &mut item, message], point);
                         scene.room = room;
@@ -82,7 +77,7 @@ fn walk_scope<'b>(
                         room = scene.room;
                         items.extend(scene.created);
                     }
-                    item.inner(data).put(POINTS, points);
+                    item.inner(data).put(metric_data::DATA_POINTS, points);
                 }
             }
             _ => {
@@ -96,6 +91,6 @@ fn walk_scope<'b>(
         }
         done.push(item);
     }
-    scope.put(INNER[2], done);
+    scope.put(scope_items::ITEMS, done);
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! A profile as a request to Pyroscope. The log keeps the whole request: a protobuf message with
-//! its path and query (field 1), its content type (2) and its body (3).
+//! its path and query, its content type and its body.
 //!
 //! A pprof profile becomes a `push.v1.PushRequest` with one series and one sample, as Alloy sends
 //! it. A request of an SDK to `/ingest` stays as it is, except for its labels.
@@ -11,9 +11,10 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Uri, header};
 
 use alloy_component::http_client::escape;
+use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{Labels, Profile, ProfileContent};
 use alloy_formats::wire::{Field, Fields};
-use alloy_formats::{delimited, put_bytes, put_varint};
+use alloy_formats::{put_bytes, put_varint};
 
 /// The path of the push API, below the URL of the endpoint.
 pub(crate) const PUSH: &str = "/push.v1.PusherService/Push";
@@ -22,9 +23,15 @@ pub(crate) const INGEST: &str = "/ingest";
 /// The content type of protobuf messages in the Connect protocol.
 pub(crate) const PROTOBUF: &str = "application/proto";
 
-const TARGET: u8 = delimited(1);
-const CONTENT_TYPE: u8 = delimited(2);
-const BODY: u8 = delimited(3);
+// The fields of `push.proto` and `types.proto`.
+alloy_formats::proto_numbers! {
+    pub(crate) push_request { SERIES = 1 }
+    pub(crate) raw_profile_series { LABELS = 1, SAMPLES = 2 }
+    pub(crate) raw_sample { RAW_PROFILE = 1, ID = 2 }
+    pub(crate) label_pair { NAME = 1, VALUE = 2 }
+    /// A record of the log.
+    record { TARGET = 1, CONTENT_TYPE = 2, BODY = 3 }
+}
 
 /// Encodes the request for a profile with these labels.
 pub(crate) fn encode(profile: &Profile, labels: &Labels) -> Bytes {
@@ -33,21 +40,21 @@ pub(crate) fn encode(profile: &Profile, labels: &Labels) -> Bytes {
         ProfileContent::Pprof { id, data } => {
             // The lengths come before the content, so the parts are prepared from the inside out.
             // The data is copied only once.
-            let mut sample = length_prefix(1, data.len());
+            let mut sample = length_prefix(raw_sample::RAW_PROFILE, data.len());
             let mut id_field = Vec::new();
             if !id.is_empty() {
-                put_bytes(&mut id_field, delimited(2), id.as_bytes());
+                put_bytes(&mut id_field, delimited(raw_sample::ID), id.as_bytes());
             }
             let sample_length = sample.len() + data.len() + id_field.len();
             // `Labels` are packed in the format of the field `labels`.
             let mut series = labels.as_ref().packed().to_vec();
-            series.append(&mut length_prefix(2, sample_length));
-            let mut body = length_prefix(1, series.len() + sample_length);
+            series.append(&mut length_prefix(raw_profile_series::SAMPLES, sample_length));
+            let mut body = length_prefix(push_request::SERIES, series.len() + sample_length);
             body.append(&mut series);
             body.append(&mut sample);
-            put_bytes(&mut record, TARGET, PUSH.as_bytes());
-            put_bytes(&mut record, CONTENT_TYPE, PROTOBUF.as_bytes());
-            record.push(BODY);
+            put_bytes(&mut record, delimited(record::TARGET), PUSH.as_bytes());
+            put_bytes(&mut record, delimited(record::CONTENT_TYPE), PROTOBUF.as_bytes());
+            record.push(delimited(record::BODY));
             put_varint(&mut record, (body.len() + data.len() + id_field.len()) as u64);
             for part in [&body, &data[..], &id_field] {
                 record.extend_from_slice(part);
@@ -56,17 +63,17 @@ pub(crate) fn encode(profile: &Profile, labels: &Labels) -> Bytes {
         ProfileContent::Ingest { query, content_type, body } => {
             let mark = if query.is_empty() { "" } else { "&" };
             let target = format!("{INGEST}?name={}{mark}{query}", escape(&name_of(labels)));
-            put_bytes(&mut record, TARGET, target.as_bytes());
-            put_bytes(&mut record, CONTENT_TYPE, content_type.as_bytes());
-            put_bytes(&mut record, BODY, body);
+            put_bytes(&mut record, delimited(record::TARGET), target.as_bytes());
+            put_bytes(&mut record, delimited(record::CONTENT_TYPE), content_type.as_bytes());
+            put_bytes(&mut record, delimited(record::BODY), body);
         }
     }
     record.into()
 }
 
 /// Returns the tag of a length-delimited field and its length.
-fn length_prefix(field: u8, length: usize) -> Vec<u8> {
-    let mut prefix = vec![field << 3 | 2];
+fn length_prefix(field: u64, length: usize) -> Vec<u8> {
+    let mut prefix = vec![delimited(field)];
     put_varint(&mut prefix, length as u64);
     prefix
 }
@@ -83,17 +90,17 @@ pub(crate) fn unpack(request: &mut Request<Bytes>) {
     let record = request.body().clone();
     for field in Fields::of(&record).flatten() {
         match field {
-            (1, Field::Bytes(target)) => {
+            (record::TARGET, Field::Bytes(target)) => {
                 if let Some(url) = below(request.uri(), target) {
                     *request.uri_mut() = url;
                 }
             }
-            (2, Field::Bytes(content_type)) if !content_type.is_empty() => {
+            (record::CONTENT_TYPE, Field::Bytes(content_type)) if !content_type.is_empty() => {
                 if let Ok(value) = HeaderValue::from_bytes(content_type) {
                     request.headers_mut().insert(header::CONTENT_TYPE, value);
                 }
             }
-            (3, Field::Bytes(body)) => *request.body_mut() = record.slice_ref(body),
+            (record::BODY, Field::Bytes(body)) => *request.body_mut() = record.slice_ref(body),
             _ => {}
         }
     }

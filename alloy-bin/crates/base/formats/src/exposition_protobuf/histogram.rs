@@ -2,6 +2,7 @@
 
 use super::super::wire::{Fault, Field, Fields, unzigzag};
 use super::exemplar;
+use crate::proto::exposition::{bucket, bucket_span, histogram};
 use crate::telemetry::{Extras, HistogramCounts, NativeHistogram, ResetHint, Span};
 
 /// The fields of a histogram that decide how the rest of it is read.
@@ -29,13 +30,13 @@ impl Histogram {
         let mut histogram = Histogram { is_gauge, ..Histogram::default() };
         for field in Fields::of(message) {
             match field? {
-                (1, field) => histogram.count = field.integer()?,
-                (2, field) => histogram.sum = field.double()?,
-                (3, _) => histogram.buckets += 1,
-                (4, field) => histogram.count_float = field.double()?,
-                (6, field) => histogram.is_native |= field.double()? > 0.0,
-                (7, field) => histogram.is_native |= field.integer()? > 0,
-                (9 | 12, _) => histogram.is_native = true,
+                (histogram::SAMPLE_COUNT, field) => histogram.count = field.integer()?,
+                (histogram::SAMPLE_SUM, field) => histogram.sum = field.double()?,
+                (histogram::BUCKET, _) => histogram.buckets += 1,
+                (histogram::SAMPLE_COUNT_FLOAT, field) => histogram.count_float = field.double()?,
+                (histogram::ZERO_THRESHOLD, field) => histogram.is_native |= field.double()? > 0.0,
+                (histogram::ZERO_COUNT, field) => histogram.is_native |= field.integer()? > 0,
+                (histogram::NEGATIVE_SPAN | histogram::POSITIVE_SPAN, _) => histogram.is_native = true,
                 _ => {}
             }
         }
@@ -49,7 +50,7 @@ impl Histogram {
 
     pub(super) fn buckets<'b>(message: &'b [u8]) -> impl Iterator<Item = Result<Bucket<'b>, Fault<'b>>> {
         Fields::of(message).filter_map(|field| match field {
-            Ok((3, field)) => Some(field.bytes().and_then(bucket)),
+            Ok((histogram::BUCKET, field)) => Some(field.bytes().and_then(bucket)),
             Ok(_) => None,
             Err(fault) => Some(Err(fault)),
         })
@@ -61,8 +62,10 @@ impl Histogram {
         let (mut own, mut of_buckets) = (Vec::new(), Vec::new());
         for field in Fields::of(message) {
             match field? {
-                (3, field) => of_buckets.extend(bucket(field.bytes()?)?.exemplar.map(exemplar).transpose()?),
-                (16, field) => own.push(exemplar(field.bytes()?)?),
+                (histogram::BUCKET, field) => {
+                    of_buckets.extend(bucket(field.bytes()?)?.exemplar.map(exemplar).transpose()?)
+                }
+                (histogram::EXEMPLARS, field) => own.push(exemplar(field.bytes()?)?),
                 _ => {}
             }
         }
@@ -78,16 +81,16 @@ impl Histogram {
         let (mut positive_counts, mut negative_counts) = (Vec::new(), Vec::new());
         for field in Fields::of(message) {
             match field? {
-                (5, field) => schema = small(unzigzag(field.integer()?), message)?,
-                (6, field) => zero_threshold = field.double()?,
-                (7, field) => zero_count = field.integer()?,
-                (8, field) => zero_count_float = field.double()?,
-                (9, field) => negative_spans.push(span(field)?),
-                (10, field) => field.signed_integers(&mut negative_deltas)?,
-                (11, field) => field.doubles(&mut negative_counts)?,
-                (12, field) => positive_spans.push(span(field)?),
-                (13, field) => field.signed_integers(&mut positive_deltas)?,
-                (14, field) => field.doubles(&mut positive_counts)?,
+                (histogram::SCHEMA, field) => schema = small(unzigzag(field.integer()?), message)?,
+                (histogram::ZERO_THRESHOLD, field) => zero_threshold = field.double()?,
+                (histogram::ZERO_COUNT, field) => zero_count = field.integer()?,
+                (histogram::ZERO_COUNT_FLOAT, field) => zero_count_float = field.double()?,
+                (histogram::NEGATIVE_SPAN, field) => negative_spans.push(span(field)?),
+                (histogram::NEGATIVE_DELTA, field) => field.signed_integers(&mut negative_deltas)?,
+                (histogram::NEGATIVE_COUNT, field) => field.doubles(&mut negative_counts)?,
+                (histogram::POSITIVE_SPAN, field) => positive_spans.push(span(field)?),
+                (histogram::POSITIVE_DELTA, field) => field.signed_integers(&mut positive_deltas)?,
+                (histogram::POSITIVE_COUNT, field) => field.doubles(&mut positive_counts)?,
                 _ => {}
             }
         }
@@ -119,10 +122,10 @@ fn bucket(message: &[u8]) -> Result<Bucket<'_>, Fault<'_>> {
     let (mut upper_bound, mut count, mut count_float, mut exemplar) = (0.0, 0, 0.0, None);
     for field in Fields::of(message) {
         match field? {
-            (1, field) => count = field.integer()?,
-            (2, field) => upper_bound = field.double()?,
-            (3, field) => exemplar = Some(field.bytes()?),
-            (4, field) => count_float = field.double()?,
+            (bucket::CUMULATIVE_COUNT, field) => count = field.integer()?,
+            (bucket::UPPER_BOUND, field) => upper_bound = field.double()?,
+            (bucket::EXEMPLAR, field) => exemplar = Some(field.bytes()?),
+            (bucket::CUMULATIVE_COUNT_FLOAT, field) => count_float = field.double()?,
             _ => {}
         }
     }
@@ -134,8 +137,8 @@ fn span(field: Field<'_>) -> Result<Span, Fault<'_>> {
     let mut span = Span { offset: 0, length: 0 };
     for field in Fields::of(message) {
         match field? {
-            (1, field) => span.offset = small(unzigzag(field.integer()?), message)?,
-            (2, field) => span.length = small(field.integer()?, message)?,
+            (bucket_span::OFFSET, field) => span.offset = small(unzigzag(field.integer()?), message)?,
+            (bucket_span::LENGTH, field) => span.length = small(field.integer()?, message)?,
             _ => {}
         }
     }

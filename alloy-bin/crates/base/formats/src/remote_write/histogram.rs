@@ -1,60 +1,48 @@
 //! Encodes native histograms for remote write. Only version 2.0 supports custom bounds.
-//!
-//! ```text
-//! Histogram { oneof { uint64 count_int = 1; double count_float = 2; } double sum = 3; sint32 schema = 4;
-//!             double zero_threshold = 5; oneof { uint64 zero_count_int = 6; double zero_count_float = 7; }
-//!             repeated BucketSpan negative_spans = 8; repeated sint64 negative_deltas = 9;
-//!             repeated double negative_counts = 10; repeated BucketSpan positive_spans = 11;
-//!             repeated sint64 positive_deltas = 12; repeated double positive_counts = 13;
-//!             ResetHint reset_hint = 14; int64 timestamp = 15; repeated double custom_values = 16; }
-//! BucketSpan { sint32 offset = 1; uint32 length = 2; }
-//! ```
 
-use crate::protobuf::{
-    delimited, fixed64, put_bytes, put_double, put_integer, put_message, put_varint, varint, zigzag,
-};
+use crate::proto::write_v1::{bucket_span, histogram};
+use crate::protobuf::tag;
+use crate::protobuf::tag::{delimited, fixed64, varint};
+use crate::protobuf::{put_bytes, put_double, put_integer, put_message, put_varint, zigzag};
 use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span};
 use crate::wire::{Fault, Fields, unzigzag};
-
-/// The tag of field 16, which needs two bytes; the other tags need one.
-const CUSTOM_VALUES: [u8; 2] = [0x82, 0x01];
 
 pub(crate) fn put(out: &mut Vec<u8>, histogram: &NativeHistogram, timestamp_ms: i64) {
     // A count of zero is written, too: the field that is present shows whether the histogram has
     // integer or float counts.
     match &histogram.counts {
         HistogramCounts::Integer { count, zero_count, .. } => {
-            out.push(varint(1));
+            out.push(varint(histogram::COUNT_INT));
             put_varint(out, *count);
-            out.push(varint(6));
+            out.push(varint(histogram::ZERO_COUNT_INT));
             put_varint(out, *zero_count);
         }
         HistogramCounts::Float { count, zero_count, .. } => {
-            out.push(fixed64(2));
+            out.push(fixed64(histogram::COUNT_FLOAT));
             out.extend_from_slice(&count.to_le_bytes());
-            out.push(fixed64(7));
+            out.push(fixed64(histogram::ZERO_COUNT_FLOAT));
             out.extend_from_slice(&zero_count.to_le_bytes());
         }
     }
-    put_double(out, fixed64(3), histogram.sum);
-    put_integer(out, varint(4), zigzag(histogram.schema.into()) as i64);
-    put_double(out, fixed64(5), histogram.zero_threshold);
-    put_spans(out, delimited(8), &histogram.negative_spans);
-    put_spans(out, delimited(11), &histogram.positive_spans);
+    put_double(out, fixed64(histogram::SUM), histogram.sum);
+    put_integer(out, varint(histogram::SCHEMA), zigzag(histogram.schema.into()) as i64);
+    put_double(out, fixed64(histogram::ZERO_THRESHOLD), histogram.zero_threshold);
+    put_spans(out, delimited(histogram::NEGATIVE_SPANS), &histogram.negative_spans);
+    put_spans(out, delimited(histogram::POSITIVE_SPANS), &histogram.positive_spans);
     match &histogram.counts {
         HistogramCounts::Integer { positive, negative, .. } => {
-            put_integers(out, delimited(9), negative);
-            put_integers(out, delimited(12), positive);
+            put_integers(out, delimited(histogram::NEGATIVE_DELTAS), negative);
+            put_integers(out, delimited(histogram::POSITIVE_DELTAS), positive);
         }
         HistogramCounts::Float { positive, negative, .. } => {
-            put_doubles(out, delimited(10), negative);
-            put_doubles(out, delimited(13), positive);
+            put_doubles(out, delimited(histogram::NEGATIVE_COUNTS), negative);
+            put_doubles(out, delimited(histogram::POSITIVE_COUNTS), positive);
         }
     }
-    put_integer(out, varint(14), histogram.reset_hint as i64);
-    put_integer(out, varint(15), timestamp_ms);
+    put_integer(out, varint(histogram::RESET_HINT), histogram.reset_hint as i64);
+    put_integer(out, varint(histogram::TIMESTAMP), timestamp_ms);
     if !histogram.custom_values.is_empty() {
-        out.extend_from_slice(&CUSTOM_VALUES);
+        put_varint(out, tag::of(histogram::CUSTOM_VALUES, tag::LEN));
         put_varint(out, 8 * histogram.custom_values.len() as u64);
         histogram.custom_values.iter().for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
     }
@@ -62,7 +50,7 @@ pub(crate) fn put(out: &mut Vec<u8>, histogram: &NativeHistogram, timestamp_ms: 
 
 /// Returns true if an encoded histogram has custom bounds.
 pub(crate) fn has_custom_buckets(encoded: &[u8]) -> bool {
-    let schema = Fields::of(encoded).flatten().find(|(number, _)| *number == 4);
+    let schema = Fields::of(encoded).flatten().find(|(number, _)| *number == histogram::SCHEMA);
     schema.and_then(|(_, field)| field.integer().ok()) == Some(zigzag(CUSTOM_BUCKETS_SCHEMA.into()))
 }
 
@@ -89,27 +77,27 @@ pub(crate) fn read(encoded: &[u8]) -> Result<(i64, NativeHistogram), Fault<'_>> 
     for field in Fields::of(encoded) {
         let (number, field) = field?;
         match number {
-            1 => integer.0 = field.integer()?,
-            2 => float.get_or_insert((0.0, 0.0)).0 = field.double()?,
-            3 => histogram.sum = field.double()?,
-            4 => histogram.schema = signed(field.integer()?)?,
-            5 => histogram.zero_threshold = field.double()?,
-            6 => integer.1 = field.integer()?,
-            7 => float.get_or_insert((0.0, 0.0)).1 = field.double()?,
-            8 => histogram.negative_spans.push(span(field.bytes()?)?),
-            9 => field.signed_integers(&mut deltas[1])?,
-            10 => field.doubles(&mut counts[1])?,
-            11 => histogram.positive_spans.push(span(field.bytes()?)?),
-            12 => field.signed_integers(&mut deltas[0])?,
-            13 => field.doubles(&mut counts[0])?,
-            14 => {
+            histogram::COUNT_INT => integer.0 = field.integer()?,
+            histogram::COUNT_FLOAT => float.get_or_insert((0.0, 0.0)).0 = field.double()?,
+            histogram::SUM => histogram.sum = field.double()?,
+            histogram::SCHEMA => histogram.schema = signed(field.integer()?)?,
+            histogram::ZERO_THRESHOLD => histogram.zero_threshold = field.double()?,
+            histogram::ZERO_COUNT_INT => integer.1 = field.integer()?,
+            histogram::ZERO_COUNT_FLOAT => float.get_or_insert((0.0, 0.0)).1 = field.double()?,
+            histogram::NEGATIVE_SPANS => histogram.negative_spans.push(span(field.bytes()?)?),
+            histogram::NEGATIVE_DELTAS => field.signed_integers(&mut deltas[1])?,
+            histogram::NEGATIVE_COUNTS => field.doubles(&mut counts[1])?,
+            histogram::POSITIVE_SPANS => histogram.positive_spans.push(span(field.bytes()?)?),
+            histogram::POSITIVE_DELTAS => field.signed_integers(&mut deltas[0])?,
+            histogram::POSITIVE_COUNTS => field.doubles(&mut counts[0])?,
+            histogram::RESET_HINT => {
                 let hints = [ResetHint::Yes, ResetHint::No, ResetHint::Gauge];
                 let hint = field.integer()?;
                 histogram.reset_hint =
                     hints.into_iter().find(|known| *known as u64 == hint).unwrap_or_default();
             }
-            15 => timestamp_ms = field.integer()? as i64,
-            16 => field.doubles(&mut histogram.custom_values)?,
+            histogram::TIMESTAMP => timestamp_ms = field.integer()? as i64,
+            histogram::CUSTOM_VALUES => field.doubles(&mut histogram.custom_values)?,
             _ => {}
         }
     }
@@ -131,8 +119,8 @@ fn span(encoded: &[u8]) -> Result<Span, Fault<'_>> {
     for field in Fields::of(encoded) {
         let (number, field) = field?;
         match number {
-            1 => span.offset = signed(field.integer()?)?,
-            2 => {
+            bucket_span::OFFSET => span.offset = signed(field.integer()?)?,
+            bucket_span::LENGTH => {
                 span.length = u32::try_from(field.integer()?).map_err(|_| (encoded, "a length of 32 bits"))?
             }
             _ => {}
@@ -148,8 +136,8 @@ fn signed<'b>(zigzag: u64) -> Result<i32, Fault<'b>> {
 fn put_spans(out: &mut Vec<u8>, tag: u8, spans: &[Span]) {
     for span in spans {
         put_message(out, tag, 12, |out| {
-            put_integer(out, varint(1), zigzag(span.offset.into()) as i64);
-            put_integer(out, varint(2), span.length.into());
+            put_integer(out, varint(bucket_span::OFFSET), zigzag(span.offset.into()) as i64);
+            put_integer(out, varint(bucket_span::LENGTH), span.length.into());
         });
     }
 }

@@ -2,28 +2,23 @@
 
 use bytes::Bytes;
 
-use super::symbols::{REQUEST_SYMBOLS, Symbols};
+use super::symbols::Symbols;
 use super::{
     EXEMPLAR_LABELS, METADATA_HELP, METADATA_UNIT, REQUEST_TIMESERIES, SERIES_EXEMPLARS, SERIES_LABELS,
     SERIES_METADATA,
 };
-use crate::protobuf::{delimited, put_bytes, put_integer, put_message, put_varint};
+use crate::proto::write_v2::{exemplar, request, time_series};
+use crate::protobuf::tag::delimited;
+use crate::protobuf::{put_bytes, put_integer, put_message, put_varint};
 use crate::remote_write::{self, histogram};
 use crate::snappy::{compress, decompress, first_byte};
 use crate::wire::{Fields, varint};
 use crate::{Part, SpliceError};
 
-const TIMESERIES: u64 = (REQUEST_TIMESERIES >> 3) as u64;
-const LABELS: u64 = (SERIES_LABELS >> 3) as u64;
-const SAMPLES: u64 = 2;
-const HISTOGRAMS: u64 = 3;
-const EXEMPLARS: u64 = (SERIES_EXEMPLARS >> 3) as u64;
-const METADATA: u64 = (SERIES_METADATA >> 3) as u64;
-
 /// Returns true if a compressed request has version 2.0. Such a request begins with the table of
 /// symbols, and 1.0 has no field with that number.
 pub fn is_remote_write_2(block: &[u8]) -> bool {
-    first_byte(block) == Some(delimited(REQUEST_SYMBOLS as u8))
+    first_byte(block) == Some(delimited(request::SYMBOLS))
 }
 
 /// Joins compressed 2.0 requests to one. References are relative to the table of their own request,
@@ -58,8 +53,8 @@ impl Joined {
         for field in Fields::whole(plain) {
             let field = field?;
             match field.number {
-                REQUEST_SYMBOLS => self.table.push(self.symbols.reference(field.content()?)),
-                TIMESERIES => {
+                request::SYMBOLS => self.table.push(self.symbols.reference(field.content()?)),
+                request::TIMESERIES => {
                     self.message.clear();
                     put_series(&mut self.message, field.content()?, &self.table)?;
                     put_bytes(&mut self.series, REQUEST_TIMESERIES, &self.message);
@@ -75,19 +70,21 @@ fn put_series(out: &mut Vec<u8>, series: &[u8], table: &[u32]) -> Option<()> {
     for field in Fields::whole(series) {
         let field = field?;
         match field.number {
-            LABELS => put_references(out, SERIES_LABELS, field.content()?, table)?,
-            EXEMPLARS => {
+            time_series::LABELS_REFS => put_references(out, SERIES_LABELS, field.content()?, table)?,
+            time_series::EXEMPLARS => {
                 let mut exemplar = Vec::new();
                 for field in Fields::whole(field.content()?) {
                     let field = field?;
                     match field.number {
-                        LABELS => put_references(&mut exemplar, EXEMPLAR_LABELS, field.content()?, table)?,
+                        exemplar::LABELS_REFS => {
+                            put_references(&mut exemplar, EXEMPLAR_LABELS, field.content()?, table)?
+                        }
                         _ => exemplar.extend_from_slice(field.whole),
                     }
                 }
                 put_bytes(out, SERIES_EXEMPLARS, &exemplar);
             }
-            METADATA => {
+            time_series::METADATA => {
                 let mut metadata = Vec::new();
                 for field in Fields::whole(field.content()?) {
                     let field = field?;
@@ -139,8 +136,8 @@ pub fn older_remote_write(block: &[u8]) -> Option<Part> {
     for field in Fields::whole(&plain) {
         let field = field?;
         match field.number {
-            REQUEST_SYMBOLS => symbols.push(field.content()?),
-            TIMESERIES => {
+            request::SYMBOLS => symbols.push(field.content()?),
+            request::TIMESERIES => {
                 message.clear();
                 let kept = put_older_series(&mut message, field.content()?, &symbols)?;
                 items += kept;
@@ -160,21 +157,21 @@ fn put_older_series(out: &mut Vec<u8>, series: &[u8], symbols: &[&[u8]]) -> Opti
     for field in Fields::whole(series) {
         let field = field?;
         match field.number {
-            LABELS => put_labels(out, field.content()?, symbols)?,
-            SAMPLES => {
+            time_series::LABELS_REFS => put_labels(out, field.content()?, symbols)?,
+            time_series::SAMPLES => {
                 items += 1;
                 out.extend_from_slice(field.whole);
             }
-            HISTOGRAMS if !histogram::has_custom_buckets(field.content()?) => {
+            time_series::HISTOGRAMS if !histogram::has_custom_buckets(field.content()?) => {
                 items += 1;
                 put_bytes(out, remote_write::SERIES_HISTOGRAMS, field.content()?);
             }
-            EXEMPLARS => {
+            time_series::EXEMPLARS => {
                 let mut exemplar = Vec::new();
                 for field in Fields::whole(field.content()?) {
                     let field = field?;
                     match field.number {
-                        LABELS => put_labels(&mut exemplar, field.content()?, symbols)?,
+                        exemplar::LABELS_REFS => put_labels(&mut exemplar, field.content()?, symbols)?,
                         _ => exemplar.extend_from_slice(field.whole),
                     }
                 }

@@ -4,9 +4,9 @@ use std::hash::{BuildHasher, RandomState};
 
 use twox_hash::XxHash3_64;
 
-use crate::protobuf::{delimited, put_bytes};
-
-pub(super) const REQUEST_SYMBOLS: u64 = 4;
+use crate::proto::write_v2::request;
+use crate::protobuf::put_bytes;
+use crate::protobuf::tag::delimited;
 
 /// The initial number of hash slots. It is enough for a small message, and the table grows when
 /// necessary.
@@ -44,7 +44,7 @@ impl Symbols {
             slot = (slot + 1) & (self.slots.len() - 1);
         }
         let reference = self.spans.len() as u32;
-        put_bytes(&mut self.encoded, delimited(REQUEST_SYMBOLS as u8), text);
+        put_bytes(&mut self.encoded, delimited(request::SYMBOLS), text);
         self.spans.push(((self.encoded.len() - text.len()) as u32, text.len() as u32));
         self.slots[slot] = reference + 1;
         if self.spans.len() * 2 > self.slots.len() {

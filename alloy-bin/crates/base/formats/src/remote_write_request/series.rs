@@ -1,6 +1,8 @@
 //! The series of a received request, as slices of its body.
 
 use super::{RemoteWriteError, RemoteWriteVersion};
+use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series};
+use crate::proto::write_v2;
 use crate::remote_write::histogram;
 use crate::telemetry::{Exemplar, Labels, Metadata, MetricType, NativeHistogram};
 use crate::wire::{Field, Fields, varint};
@@ -52,7 +54,11 @@ impl<'b> Series<'b> {
         symbols: &[&'b [u8]],
     ) -> Result<Self, RemoteWriteError> {
         let is_first = version == RemoteWriteVersion::First;
-        let (exemplars, histograms) = if is_first { (3, 4) } else { (4, 3) };
+        let (exemplars, histograms) = if is_first {
+            (time_series::EXEMPLARS, time_series::HISTOGRAMS)
+        } else {
+            (write_v2::time_series::EXEMPLARS, write_v2::time_series::HISTOGRAMS)
+        };
         let (pairs, samples) = (Vec::new(), Vec::new());
         let mut series =
             Series { pairs, samples, histograms: Vec::new(), exemplars: Vec::new(), family: None };
@@ -60,10 +66,12 @@ impl<'b> Series<'b> {
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                1 if is_first => series.pairs.push(pair(field.bytes()?)?),
-                1 => integers(field, &mut references)?,
-                2 => series.samples.push(sample(field.bytes()?)?),
-                5 if !is_first => series.family = Some(Family::read(field.bytes()?, symbols)?),
+                time_series::LABELS if is_first => series.pairs.push(pair(field.bytes()?)?),
+                write_v2::time_series::LABELS_REFS => integers(field, &mut references)?,
+                time_series::SAMPLES => series.samples.push(sample(field.bytes()?)?),
+                write_v2::time_series::METADATA if !is_first => {
+                    series.family = Some(Family::read(field.bytes()?, symbols)?)
+                }
                 number if number == exemplars => {
                     series.exemplars.push(RawExemplar::read(field.bytes()?, is_first, symbols)?);
                 }
@@ -112,10 +120,10 @@ impl<'b> RawExemplar<'b> {
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                1 if is_first => exemplar.pairs.push(pair(field.bytes()?)?),
-                1 => integers(field, &mut references)?,
-                2 => exemplar.value = field.double()?,
-                3 => exemplar.timestamp_ms = field.integer()? as i64,
+                exemplar::LABELS if is_first => exemplar.pairs.push(pair(field.bytes()?)?),
+                write_v2::exemplar::LABELS_REFS => integers(field, &mut references)?,
+                exemplar::VALUE => exemplar.value = field.double()?,
+                exemplar::TIMESTAMP => exemplar.timestamp_ms = field.integer()? as i64,
                 _ => {}
             }
         }
@@ -130,9 +138,9 @@ impl<'b> Family<'b> {
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                1 => family.metric_type = metric_type(field.integer()?),
-                3 => family.help = symbol(field.integer()?, symbols)?,
-                4 => family.unit = symbol(field.integer()?, symbols)?,
+                write_v2::metadata::TYPE => family.metric_type = metric_type(field.integer()?),
+                write_v2::metadata::HELP_REF => family.help = symbol(field.integer()?, symbols)?,
+                write_v2::metadata::UNIT_REF => family.unit = symbol(field.integer()?, symbols)?,
                 _ => {}
             }
         }
@@ -173,10 +181,12 @@ pub(super) fn metadata(message: &[u8]) -> Result<Metadata, RemoteWriteError> {
     for field in Fields::of(message) {
         let (number, field) = field?;
         match number {
-            1 => metadata.metric_type = metric_type(field.integer()?),
-            2 => metadata.family = String::from_utf8_lossy(field.bytes()?).into_owned(),
-            4 => metadata.help = String::from_utf8_lossy(field.bytes()?).into_owned(),
-            5 => metadata.unit = String::from_utf8_lossy(field.bytes()?).into_owned(),
+            metric_metadata::TYPE => metadata.metric_type = metric_type(field.integer()?),
+            metric_metadata::METRIC_FAMILY_NAME => {
+                metadata.family = String::from_utf8_lossy(field.bytes()?).into_owned()
+            }
+            metric_metadata::HELP => metadata.help = String::from_utf8_lossy(field.bytes()?).into_owned(),
+            metric_metadata::UNIT => metadata.unit = String::from_utf8_lossy(field.bytes()?).into_owned(),
             _ => {}
         }
     }
@@ -203,8 +213,8 @@ fn sample(message: &[u8]) -> Result<(i64, f64), RemoteWriteError> {
     for field in Fields::of(message) {
         let (number, field) = field?;
         match number {
-            1 => value = field.double()?,
-            2 => timestamp_ms = field.integer()? as i64,
+            sample::VALUE => value = field.double()?,
+            sample::TIMESTAMP => timestamp_ms = field.integer()? as i64,
             _ => {}
         }
     }
@@ -216,8 +226,8 @@ fn pair(message: &[u8]) -> Result<Pair<'_>, RemoteWriteError> {
     for field in Fields::of(message) {
         let (number, field) = field?;
         match number {
-            1 => name = field.bytes()?,
-            2 => value = field.bytes()?,
+            label::NAME => name = field.bytes()?,
+            label::VALUE => value = field.bytes()?,
             _ => {}
         }
     }

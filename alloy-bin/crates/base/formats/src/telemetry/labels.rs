@@ -11,6 +11,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::proto::write_v1::{label, time_series};
+use crate::protobuf::tag::delimited;
+
 /// An owned label set. It is sorted by name, and contains no duplicate names and no empty values.
 /// Clones, hashes and comparisons are cheap.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -158,9 +161,9 @@ impl LabelName {
 }
 
 /// The bytes before a pair, its name and its value: the protobuf tags of the fields 1, 1 and 2.
-const PAIR: u8 = 0x0a;
-const NAME: u8 = 0x0a;
-const VALUE: u8 = 0x12;
+const PAIR: u8 = delimited(time_series::LABELS);
+const NAME: u8 = delimited(label::NAME);
+const VALUE: u8 = delimited(label::VALUE);
 
 /// Appends a pair in packed form.
 pub(super) fn push_pair(packed: &mut Vec<u8>, name: &str, value: &str) {

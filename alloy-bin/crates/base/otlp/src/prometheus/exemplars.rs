@@ -4,6 +4,7 @@ use super::milliseconds;
 use super::series::{Base, labels};
 use crate::value::{all, attributes, fields, last};
 use alloy_formats::hex;
+use alloy_formats::proto::otlp::exemplar;
 use alloy_formats::telemetry::{Exemplar, Labels};
 use alloy_formats::wire::Field;
 
@@ -16,16 +17,19 @@ pub(super) fn exemplars(point: &[u8], wanted: u64) -> Vec<Exemplar> {
         let (mut timestamp_ms, mut value) = (None, None);
         for (number, field) in fields(message) {
             match (number, field) {
-                (2, Field::Fixed64(time)) if time > 0 => timestamp_ms = Some(milliseconds(time)),
-                (3, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
-                (6, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
+                (exemplar::TIME_UNIX_NANO, Field::Fixed64(time)) if time > 0 => {
+                    timestamp_ms = Some(milliseconds(time))
+                }
+                (exemplar::AS_DOUBLE, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
+                (exemplar::AS_INT, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
                 _ => {}
             }
         }
-        let ids = [("trace_id", 5), ("span_id", 4)].map(|(name, number)| (name, hex(last(message, number))));
+        let ids = [("trace_id", exemplar::TRACE_ID), ("span_id", exemplar::SPAN_ID)]
+            .map(|(name, number)| (name, hex(last(message, number))));
         let ids: Vec<_> = ids.into_iter().filter(|(_, id)| id.bytes().any(|digit| digit != b'0')).collect();
         let base: Base = ids.into_iter().map(|(name, id)| (name.into(), 0, id.into())).collect();
-        let with_attributes = labels(&base, attributes(message, 7));
+        let with_attributes = labels(&base, attributes(message, exemplar::FILTERED_ATTRIBUTES));
         let pairs = with_attributes.iter().map(|(name, value)| name.chars().count() + value.chars().count());
         let fit = pairs.sum::<usize>() <= EXEMPLAR_CHARACTERS_MAX;
         let labels =

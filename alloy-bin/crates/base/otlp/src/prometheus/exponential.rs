@@ -5,6 +5,7 @@
 //! Prometheus.
 
 use crate::value::fields;
+use alloy_formats::proto::otlp::buckets;
 use alloy_formats::telemetry::{HistogramCounts, NativeHistogram, ResetHint, Span};
 use alloy_formats::wire::{Field, packed_varints, unzigzag};
 
@@ -125,9 +126,11 @@ impl Buckets {
         let mut buckets = Buckets::default();
         for (number, field) in fields(message) {
             match (number, field) {
-                (1, Field::Varint(offset)) => buckets.offset = unzigzag(offset),
-                (2, Field::Varint(count)) => buckets.counts.push(count),
-                (2, Field::Bytes(packed)) => buckets.counts.extend(packed_varints(packed).flatten()),
+                (buckets::OFFSET, Field::Varint(offset)) => buckets.offset = unzigzag(offset),
+                (buckets::BUCKET_COUNTS, Field::Varint(count)) => buckets.counts.push(count),
+                (buckets::BUCKET_COUNTS, Field::Bytes(packed)) => {
+                    buckets.counts.extend(packed_varints(packed).flatten())
+                }
                 _ => {}
             }
         }

@@ -6,8 +6,12 @@
 
 use twox_hash::xxhash3_128::Hasher;
 
-use super::{CUMULATIVE, NO_RECORDED_VALUE, PrometheusOptions, Resource, fixed64s, milliseconds};
+use super::{PrometheusOptions, Resource, fixed64s, milliseconds};
 use crate::value::all;
+use alloy_formats::proto::otlp::{
+    data_point, data_point_flags, histogram_point, metric, metric_data, number_point, resource_items,
+    scope_items, summary_point, temporality, value_at_quantile,
+};
 use alloy_formats::wire::{Field, Fields, WholeField};
 
 /// The points of a resource's metrics, and a hash of their outline.
@@ -26,9 +30,9 @@ impl Resource<'_> {
     pub fn points(&self, options: PrometheusOptions) -> Option<ResourcePoints> {
         let mut reader = Reader::new(self.metrics, options);
         let mut latest_ms = 0;
-        for scope_metrics in all(self.metrics, 2) {
+        for scope_metrics in all(self.metrics, resource_items::SCOPES) {
             reader.latest_ms = 0;
-            for metric in all(scope_metrics, 2) {
+            for metric in all(scope_metrics, scope_items::ITEMS) {
                 reader.metric(metric)?;
             }
             if options.scope_info && reader.latest_ms > 0 {
@@ -100,12 +104,22 @@ impl<'m> Reader<'m> {
         let mut data = None;
         for field in Fields::of(metric) {
             match field.ok()? {
-                (number @ (5 | 7 | 9 | 11), Field::Bytes(points)) if data.is_none() => {
+                (
+                    number @ (metric::GAUGE | metric::SUM | metric::HISTOGRAM | metric::SUMMARY),
+                    Field::Bytes(points),
+                ) if data.is_none() => {
                     data = Some(number);
                     self.data(number, points)?;
                 }
                 // An exponential histogram, or a metric of several types.
-                (5 | 7 | 9 | 10 | 11, _) => return None,
+                (
+                    metric::GAUGE
+                    | metric::SUM
+                    | metric::HISTOGRAM
+                    | metric::EXPONENTIAL_HISTOGRAM
+                    | metric::SUMMARY,
+                    _,
+                ) => return None,
                 _ => {}
             }
         }
@@ -116,14 +130,17 @@ impl<'m> Reader<'m> {
         let mut temporality = 0;
         for field in Fields::of(message) {
             match (field.ok()?, data) {
-                ((1, Field::Bytes(point)), 9) => self.histogram(point)?,
-                ((1, Field::Bytes(point)), 11) => self.summary(point)?,
-                ((1, Field::Bytes(point)), _) => self.number(point)?,
-                ((2, Field::Varint(value)), _) => temporality = value,
+                ((metric_data::DATA_POINTS, Field::Bytes(point)), metric::HISTOGRAM) => {
+                    self.histogram(point)?
+                }
+                ((metric_data::DATA_POINTS, Field::Bytes(point)), metric::SUMMARY) => self.summary(point)?,
+                ((metric_data::DATA_POINTS, Field::Bytes(point)), _) => self.number(point)?,
+                ((metric_data::AGGREGATION_TEMPORALITY, Field::Varint(value)), _) => temporality = value,
                 _ => {}
             }
         }
-        (temporality == CUMULATIVE || matches!(data, 5 | 11)).then_some(())
+        (temporality == temporality::CUMULATIVE || matches!(data, metric::GAUGE | metric::SUMMARY))
+            .then_some(())
     }
 
     fn number(&mut self, point: &[u8]) -> Option<()> {
@@ -131,13 +148,16 @@ impl<'m> Reader<'m> {
         for field in Fields::whole(point) {
             let field = field?;
             match (field.number, field.value) {
-                (2, Field::Fixed64(_)) => {}
-                (3, Field::Fixed64(time)) => time_ns = time,
-                (4, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
-                (6, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
-                // An exemplar.
-                (5, _) => return None,
-                (8, Field::Varint(flags)) if flags & NO_RECORDED_VALUE != 0 => return None,
+                (data_point::START_TIME_UNIX_NANO, Field::Fixed64(_)) => {}
+                (data_point::TIME_UNIX_NANO, Field::Fixed64(time)) => time_ns = time,
+                (number_point::AS_DOUBLE, Field::Fixed64(bits)) => value = Some(f64::from_bits(bits)),
+                (number_point::AS_INT, Field::Fixed64(bits)) => value = Some(bits as i64 as f64),
+                (number_point::EXEMPLARS, _) => return None,
+                (number_point::FLAGS, Field::Varint(flags))
+                    if flags & data_point_flags::NO_RECORDED_VALUE != 0 =>
+                {
+                    return None;
+                }
                 _ => continue,
             }
             self.skip(&field, 8);
@@ -156,18 +176,24 @@ impl<'m> Reader<'m> {
             let length = if let Field::Bytes(packed) = field.value { packed.len() } else { 8 };
             match (field.number, field.value) {
                 // The start, the minimum and the maximum do not become samples.
-                (2 | 11 | 12, Field::Fixed64(_)) => {}
-                (3, Field::Fixed64(time)) => time_ns = time,
-                (4, Field::Fixed64(value)) => count = value,
-                (5, Field::Fixed64(bits)) => sum = Some(f64::from_bits(bits)),
-                (6, counts) => fixed64s(counts, |count| self.counts.push(count)),
-                (7, bounds) => {
+                (
+                    data_point::START_TIME_UNIX_NANO | histogram_point::MIN | histogram_point::MAX,
+                    Field::Fixed64(_),
+                ) => {}
+                (data_point::TIME_UNIX_NANO, Field::Fixed64(time)) => time_ns = time,
+                (data_point::COUNT, Field::Fixed64(value)) => count = value,
+                (data_point::SUM, Field::Fixed64(bits)) => sum = Some(f64::from_bits(bits)),
+                (histogram_point::BUCKET_COUNTS, counts) => fixed64s(counts, |count| self.counts.push(count)),
+                (histogram_point::EXPLICIT_BOUNDS, bounds) => {
                     fixed64s(bounds, |bits| self.bounds.push(f64::from_bits(bits)));
                     continue;
                 }
-                // An exemplar.
-                (8, _) => return None,
-                (10, Field::Varint(flags)) if flags & NO_RECORDED_VALUE != 0 => return None,
+                (histogram_point::EXEMPLARS, _) => return None,
+                (histogram_point::FLAGS, Field::Varint(flags))
+                    if flags & data_point_flags::NO_RECORDED_VALUE != 0 =>
+                {
+                    return None;
+                }
                 _ => continue,
             }
             self.skip(&field, length);
@@ -198,15 +224,19 @@ impl<'m> Reader<'m> {
         for field in Fields::whole(point) {
             let field = field?;
             match (field.number, field.value) {
-                (2, Field::Fixed64(_)) => {}
-                (3, Field::Fixed64(time)) => time_ns = time,
-                (4, Field::Fixed64(value)) => count = value,
-                (5, Field::Fixed64(bits)) => sum = f64::from_bits(bits),
-                (6, Field::Bytes(quantile)) => {
+                (data_point::START_TIME_UNIX_NANO, Field::Fixed64(_)) => {}
+                (data_point::TIME_UNIX_NANO, Field::Fixed64(time)) => time_ns = time,
+                (data_point::COUNT, Field::Fixed64(value)) => count = value,
+                (data_point::SUM, Field::Fixed64(bits)) => sum = f64::from_bits(bits),
+                (summary_point::QUANTILE_VALUES, Field::Bytes(quantile)) => {
                     self.quantile(quantile)?;
                     continue;
                 }
-                (8, Field::Varint(flags)) if flags & NO_RECORDED_VALUE != 0 => return None,
+                (summary_point::FLAGS, Field::Varint(flags))
+                    if flags & data_point_flags::NO_RECORDED_VALUE != 0 =>
+                {
+                    return None;
+                }
                 _ => continue,
             }
             self.skip(&field, 8);
@@ -221,7 +251,7 @@ impl<'m> Reader<'m> {
         let mut value = 0.0;
         for field in Fields::whole(quantile) {
             let field = field?;
-            if let (2, Field::Fixed64(bits)) = (field.number, field.value) {
+            if let (value_at_quantile::VALUE, Field::Fixed64(bits)) = (field.number, field.value) {
                 value = f64::from_bits(bits);
                 self.skip(&field, 8);
             }

@@ -7,6 +7,7 @@ use twox_hash::XxHash3_64;
 use super::PrometheusOptions;
 use super::names::label_name;
 use crate::value::{Value, all, attributes, last, text};
+use alloy_formats::proto::otlp::{export_request, resource, resource_items, scope};
 
 /// A label's name and value.
 pub(super) type Label<'b> = (Cow<'b, str>, Cow<'b, str>);
@@ -39,13 +40,13 @@ const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.in
 impl<'b> Resource<'b> {
     /// Returns the resources of a request that was checked before.
     pub fn all(body: &'b [u8]) -> impl Iterator<Item = Resource<'b>> {
-        all(body, 1).map(Resource::of)
+        all(body, export_request::RESOURCES).map(Resource::of)
     }
 
     pub(crate) fn of(metrics: &'b [u8]) -> Self {
-        let resource = last(metrics, 1);
+        let resource = last(metrics, resource_items::RESOURCE);
         let [namespace, name, instance] = IDENTIFYING.map(|wanted| {
-            let found = attributes(resource, 1).find(|(key, _)| *key == wanted);
+            let found = attributes(resource, resource::ATTRIBUTES).find(|(key, _)| *key == wanted);
             found.map(|(_, value)| value.text())
         });
         let job = match (namespace, name) {
@@ -70,7 +71,7 @@ impl<'b> Resource<'b> {
 
     /// Returns the attributes that do not belong to the resource's identity.
     pub(super) fn described(&self) -> impl Iterator<Item = (&'b str, Value<'b>)> {
-        attributes(self.attributes, 1).filter(|(key, _)| !IDENTIFYING.contains(key))
+        attributes(self.attributes, resource::ATTRIBUTES).filter(|(key, _)| !IDENTIFYING.contains(key))
     }
 
     /// Returns true if `target_info` has something to say: the resource has an identity and further attributes.
@@ -85,13 +86,13 @@ impl<'b> Resource<'b> {
             base.push(("otel_scope_schema_url".into(), IDENTITY, text(schema_url).into()));
             // These labels are reserved for the scope's own name, version and schema URL.
             let taken = ["name", "version", "schema_url"];
-            let others = attributes(scope, 3).filter(|(key, _)| !taken.contains(key));
+            let others = attributes(scope, scope::ATTRIBUTES).filter(|(key, _)| !taken.contains(key));
             base.extend(others.map(|(key, value)| {
                 (label_name(&format!("otel_scope_{key}")).into_owned().into(), IDENTITY, value.text())
             }));
         }
         if options.resource_labels {
-            let promoted = attributes(self.attributes, 1);
+            let promoted = attributes(self.attributes, resource::ATTRIBUTES);
             base.extend(promoted.map(|(key, value)| (label_name(key), RESOURCE, value.text())));
         }
         base
@@ -100,7 +101,7 @@ impl<'b> Resource<'b> {
     /// Returns the labels that identify the resource and the scope.
     pub(super) fn scope_identity(&self, scope: &'b [u8]) -> Base<'b> {
         let mut base = self.identity.clone();
-        for (label, number) in [("otel_scope_name", 1), ("otel_scope_version", 2)] {
+        for (label, number) in [("otel_scope_name", scope::NAME), ("otel_scope_version", scope::VERSION)] {
             base.push((label.into(), IDENTITY, text(last(scope, number)).into()));
         }
         base

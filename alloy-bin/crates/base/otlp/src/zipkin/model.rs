@@ -9,7 +9,19 @@ use serde::{Deserialize, Deserializer};
 
 use super::super::value::all;
 use super::ZipkinError;
+use alloy_formats::proto::map_entry;
 use alloy_formats::wire::{Field, Fields};
+
+// The fields of `zipkin.proto`.
+alloy_formats::proto_numbers! {
+    list_of_spans { SPANS = 1 }
+    span {
+        TRACE_ID = 1, PARENT_ID = 2, ID = 3, KIND = 4, NAME = 5, TIMESTAMP = 6, DURATION = 7, LOCAL_ENDPOINT = 8,
+        REMOTE_ENDPOINT = 9, ANNOTATIONS = 10, TAGS = 11,
+    }
+    endpoint { SERVICE_NAME = 1, IPV4 = 2, IPV6 = 3, PORT = 4 }
+    annotation { TIMESTAMP = 1, VALUE = 2 }
+}
 
 /// A span. IDs are numbers, so that shorter ones are filled up with zeros.
 #[derive(Debug, Default, Deserialize)]
@@ -101,7 +113,7 @@ pub(super) fn each_in_protobuf(
     mut take: impl FnMut(Span) -> Result<(), ZipkinError>,
 ) -> Result<(), ZipkinError> {
     each(bytes, |number, field| match (number, field) {
-        (1, Field::Bytes(span)) => take(span_of(span)?),
+        (list_of_spans::SPANS, Field::Bytes(span)) => take(span_of(span)?),
         _ => Ok(()),
     })
 }
@@ -121,34 +133,38 @@ fn span_of(message: &[u8]) -> Result<Span, ZipkinError> {
     let mut span = Span::default();
     each(message, |number, field| {
         match (number, field) {
-            (1, Field::Bytes(id)) => span.trace_id = id_of(id)?,
-            (2, Field::Bytes(id)) => span.parent_id = id_of(id)?,
-            (3, Field::Bytes(id)) => span.id = id_of(id)?,
-            (4, Field::Varint(kind)) => {
+            (span::TRACE_ID, Field::Bytes(id)) => span.trace_id = id_of(id)?,
+            (span::PARENT_ID, Field::Bytes(id)) => span.parent_id = id_of(id)?,
+            (span::ID, Field::Bytes(id)) => span.id = id_of(id)?,
+            (span::KIND, Field::Varint(kind)) => {
                 let names = ["", "CLIENT", "SERVER", "PRODUCER", "CONSUMER"];
                 span.kind = names.get(kind as usize).map(|&name| name.to_owned());
             }
-            (5, Field::Bytes(name)) => span.name = Some(lossy(name)),
-            (6, Field::Fixed64(time)) => span.timestamp = Some(time),
-            (7, Field::Varint(duration)) => span.duration = Some(duration),
-            (8, Field::Bytes(endpoint)) => span.local_endpoint = Some(endpoint_of(endpoint)?),
-            (9, Field::Bytes(endpoint)) => span.remote_endpoint = Some(endpoint_of(endpoint)?),
-            (10, Field::Bytes(annotation)) => {
+            (span::NAME, Field::Bytes(name)) => span.name = Some(lossy(name)),
+            (span::TIMESTAMP, Field::Fixed64(time)) => span.timestamp = Some(time),
+            (span::DURATION, Field::Varint(duration)) => span.duration = Some(duration),
+            (span::LOCAL_ENDPOINT, Field::Bytes(endpoint)) => {
+                span.local_endpoint = Some(endpoint_of(endpoint)?)
+            }
+            (span::REMOTE_ENDPOINT, Field::Bytes(endpoint)) => {
+                span.remote_endpoint = Some(endpoint_of(endpoint)?)
+            }
+            (span::ANNOTATIONS, Field::Bytes(annotation)) => {
                 let mut read = Annotation::default();
                 each(annotation, |number, field| {
                     match (number, field) {
-                        (1, Field::Fixed64(time)) => read.timestamp = time,
-                        (2, Field::Bytes(value)) => read.value = lossy(value),
+                        (annotation::TIMESTAMP, Field::Fixed64(time)) => read.timestamp = time,
+                        (annotation::VALUE, Field::Bytes(value)) => read.value = lossy(value),
                         _ => {}
                     }
                     Ok(())
                 })?;
                 span.annotations.get_or_insert_default().push(read);
             }
-            (11, Field::Bytes(pair)) => {
+            (span::TAGS, Field::Bytes(pair)) => {
                 each(pair, |_, _| Ok(()))?;
                 let text = |number| lossy(all(pair, number).last().unwrap_or_default());
-                span.tags.get_or_insert_default().insert(text(1), text(2));
+                span.tags.get_or_insert_default().insert(text(map_entry::KEY), text(map_entry::VALUE));
             }
             _ => {}
         }
@@ -161,14 +177,14 @@ fn endpoint_of(message: &[u8]) -> Result<Endpoint, ZipkinError> {
     let mut endpoint = Endpoint::default();
     each(message, |number, field| {
         match (number, field) {
-            (1, Field::Bytes(name)) => endpoint.service_name = Some(lossy(name)),
-            (2, Field::Bytes(address)) => {
+            (endpoint::SERVICE_NAME, Field::Bytes(name)) => endpoint.service_name = Some(lossy(name)),
+            (endpoint::IPV4, Field::Bytes(address)) => {
                 endpoint.ipv4 = <[u8; 4]>::try_from(address).ok().map(Ipv4Addr::from)
             }
-            (3, Field::Bytes(address)) => {
+            (endpoint::IPV6, Field::Bytes(address)) => {
                 endpoint.ipv6 = <[u8; 16]>::try_from(address).ok().map(Ipv6Addr::from)
             }
-            (4, Field::Varint(port)) => endpoint.port = u16::try_from(port).ok(),
+            (endpoint::PORT, Field::Varint(port)) => endpoint.port = u16::try_from(port).ok(),
             _ => {}
         }
         Ok(())

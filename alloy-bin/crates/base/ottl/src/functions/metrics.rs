@@ -1,5 +1,9 @@
 //! Functions of metrics.
 
+use alloy_formats::proto::otlp::{
+    data_point, exemplar, exponential_point, histogram_point, metric, metric_data, number_point,
+    summary_point, temporality, value_at_quantile,
+};
 use alloy_formats::wire::Field;
 
 use crate::access::Access;
@@ -27,10 +31,10 @@ const fn of_metrics(function: Function) -> Function {
 pub(super) const ALL: &[Function] = &[
     of_metrics(function("convert_sum_to_gauge", &[], |_, scene| {
         let metric = &mut *scene.places[Context::Metric.place()];
-        if data_field(metric) == Some(7) {
-            metric.inner(7).set(2, None);
-            metric.inner(7).set(3, None);
-            metric.renumber(7, 5);
+        if data_field(metric) == Some(metric::SUM) {
+            metric.inner(metric::SUM).set(metric_data::AGGREGATION_TEMPORALITY, None);
+            metric.inner(metric::SUM).set(metric_data::IS_MONOTONIC, None);
+            metric.renumber(metric::SUM, metric::GAUGE);
         }
         Ok(Value::Nil)
     })),
@@ -44,10 +48,22 @@ pub(super) const ALL: &[Function] = &[
             ],
             |call, scene| {
                 let metric = &mut *scene.places[Context::Metric.place()];
-                if data_field(metric) == Some(5) {
-                    metric.renumber(5, 7);
-                    metric.inner(7).set(2, varint_field(2, temporality(call.constant_text(0))?));
-                    metric.inner(7).set(3, varint_field(3, call.constant_bool(1).unwrap_or_default().into()));
+                if data_field(metric) == Some(metric::GAUGE) {
+                    metric.renumber(metric::GAUGE, metric::SUM);
+                    metric.inner(metric::SUM).set(
+                        metric_data::AGGREGATION_TEMPORALITY,
+                        varint_field(
+                            metric_data::AGGREGATION_TEMPORALITY,
+                            temporality(call.constant_text(0))?,
+                        ),
+                    );
+                    metric.inner(metric::SUM).set(
+                        metric_data::IS_MONOTONIC,
+                        varint_field(
+                            metric_data::IS_MONOTONIC,
+                            call.constant_bool(1).unwrap_or_default().into(),
+                        ),
+                    );
                 }
                 Ok(Value::Nil)
             },
@@ -111,7 +127,7 @@ pub(super) const ALL: &[Function] = &[
         &[may("name", Wants::Text), may("description", Wants::Text), may("unit", Wants::Text)],
         |call, scene| {
             let mut copy = scene.places[Context::Metric.place()].new_copy();
-            for (at, number) in [(0, 1), (1, 2), (2, 3)] {
+            for (at, number) in [(0, metric::NAME), (1, metric::DESCRIPTION), (2, metric::UNIT)] {
                 if call.has(at) {
                     set_text(&mut copy, number, &call.text(at, scene)?);
                 }
@@ -127,7 +143,7 @@ pub(super) const ALL: &[Function] = &[
             let metric = &mut *scene.places[Context::Metric.place()];
             scale(metric, call.constant_double(0).unwrap_or(1.0))?;
             if let Some(unit) = unit {
-                set_text(metric, 3, &unit);
+                set_text(metric, metric::UNIT, &unit);
             }
             Ok(Value::Nil)
         },
@@ -162,8 +178,8 @@ pub(super) const ALL: &[Function] = &[
 
 fn temporality(name: Option<&str>) -> std::result::Result<u64, String> {
     match name {
-        Some("delta") => Ok(1),
-        Some("cumulative") => Ok(2),
+        Some("delta") => Ok(temporality::DELTA),
+        Some("cumulative") => Ok(temporality::CUMULATIVE),
         other => Err(format!("expected \"delta\" or \"cumulative\", got {:?}", other.unwrap_or_default())),
     }
 }
@@ -188,9 +204,10 @@ fn create<'b>(scene: &mut Scene<'_, 'b>, metric: Message<'b>) -> Result<'b> {
 /// Returns the number of the attributes in data points of this kind.
 pub(crate) fn attributes_of(point: Point) -> u64 {
     match point {
-        Point::Number | Point::Summary => 7,
-        Point::Histogram => 9,
-        Point::Exponential => 1,
+        Point::Number => number_point::ATTRIBUTES,
+        Point::Summary => summary_point::ATTRIBUTES,
+        Point::Histogram => histogram_point::ATTRIBUTES,
+        Point::Exponential => exponential_point::ATTRIBUTES,
     }
 }
 
@@ -202,7 +219,7 @@ fn any_point<'b>(scene: &Scene<'_, 'b>, key: &str, is_wanted: impl Fn(Value<'_>)
     metric.look(data, |data| {
         let attribute = |message: &Message<'b>| message.entry(attributes_of(point), key).map(&is_wanted);
         // As in the Collector, the first data point that has the attribute decides.
-        data.map_inner(1, attribute).into_iter().flatten().next() == Some(true)
+        data.map_inner(metric_data::DATA_POINTS, attribute).into_iter().flatten().next() == Some(true)
     })
 }
 
@@ -216,7 +233,7 @@ enum Part {
 }
 
 fn of_summary<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>, suffix: &'b str, part: Part) -> Result<'b> {
-    if data_field(scene.places[Context::Metric.place()]) != Some(11) {
+    if data_field(scene.places[Context::Metric.place()]) != Some(metric::SUMMARY) {
         return Ok(Value::Nil);
     }
     let temporality = temporality(call.constant_text(0))?;
@@ -233,11 +250,15 @@ fn extract<'b>(
     sum: Option<(Option<u64>, bool)>,
 ) -> Result<'b> {
     let metric = &*scene.places[Context::Metric.place()];
-    let data = data_field(metric).filter(|data| matches!(data, 9..=11));
+    let data = data_field(metric)
+        .filter(|data| matches!(*data, metric::HISTOGRAM | metric::EXPONENTIAL_HISTOGRAM | metric::SUMMARY));
     let data = data.ok_or("the metric is neither a histogram nor a summary")?;
     let point = Point::in_field(data).expect("a field with data");
     let (own, mut points) = metric.look(data, |data| {
-        (data.read(2, read_integer), data.map_inner(1, |message| extracted(message, point, part)))
+        (
+            data.read(metric_data::AGGREGATION_TEMPORALITY, read_integer),
+            data.map_inner(metric_data::DATA_POINTS, |message| extracted(message, point, part)),
+        )
     });
     if scene.point == Point::Summary {
         // A data point is being worked on, and becomes a metric of its own.
@@ -246,28 +267,31 @@ fn extract<'b>(
     let mut new = named_after(metric, suffix);
     if part == Part::Count && matches!(sum, Some((None, _))) {
         // The unit of the observations is not that of their number. The functions of summaries keep it.
-        set_text(&mut new, 3, "1");
+        set_text(&mut new, metric::UNIT, "1");
     }
     let points: Vec<Vec<u8>> = points.into_iter().flatten().collect();
     if points.is_empty() {
         return Ok(Value::Nil);
     }
     let Some((temporality, is_monotonic)) = sum else {
-        new.inner(5).set_all(1, points);
+        new.inner(metric::GAUGE).set_all(metric_data::DATA_POINTS, points);
         return create(scene, new);
     };
     let temporality = temporality.unwrap_or(match (data, own) {
-        (11, _) => 2,
+        (metric::SUMMARY, _) => temporality::CUMULATIVE,
         (_, Some(Value::Int(value))) => value as u64,
-        _ => 0,
+        _ => temporality::UNSPECIFIED,
     });
-    if temporality == 0 {
+    if temporality == temporality::UNSPECIFIED {
         return Err("the metric has no aggregation temporality".into());
     }
-    let sum = new.inner(7);
-    sum.set_all(1, points);
-    sum.set(2, varint_field(2, temporality));
-    sum.set(3, varint_field(3, is_monotonic.into()));
+    let sum = new.inner(metric::SUM);
+    sum.set_all(metric_data::DATA_POINTS, points);
+    sum.set(
+        metric_data::AGGREGATION_TEMPORALITY,
+        varint_field(metric_data::AGGREGATION_TEMPORALITY, temporality),
+    );
+    sum.set(metric_data::IS_MONOTONIC, varint_field(metric_data::IS_MONOTONIC, is_monotonic.into()));
     create(scene, new)
 }
 
@@ -278,22 +302,22 @@ fn named_after<'b>(metric: &Message<'b>, suffix: &str) -> Message<'b> {
         _ => String::new(),
     };
     let mut new = Message::default();
-    set_text(&mut new, 1, &format!("{}{suffix}", read(1)));
-    set_text(&mut new, 2, &read(2));
-    set_text(&mut new, 3, &read(3));
+    set_text(&mut new, metric::NAME, &format!("{}{suffix}", read(metric::NAME)));
+    set_text(&mut new, metric::DESCRIPTION, &read(metric::DESCRIPTION));
+    set_text(&mut new, metric::UNIT, &read(metric::UNIT));
     new
 }
 
 /// Returns a number point with the times and attributes of another point.
 fn number_point<'b>(message: &Message<'b>, point: Point) -> Message<'b> {
     let mut new = Message::default();
-    for number in [2, 3] {
+    for number in [data_point::START_TIME_UNIX_NANO, data_point::TIME_UNIX_NANO] {
         if let Some(Value::Int(nanos)) = message.read(number, read_integer) {
             new.set_fixed64(number, nanos as u64);
         }
     }
     for (key, value) in message.entries(attributes_of(point)).iter() {
-        new.set_entry(7, key, Some(value));
+        new.set_entry(number_point::ATTRIBUTES, key, Some(value));
     }
     new
 }
@@ -303,27 +327,27 @@ fn point_field(point: &Message<'_>) -> Vec<u8> {
     let mut content = Vec::new();
     point.write_content(&mut content);
     let mut field = Vec::new();
-    put_delimited(&mut field, 1, &content);
+    put_delimited(&mut field, metric_data::DATA_POINTS, &content);
     field
 }
 
 /// Returns a number point as a field, or `None` if the point has no such value.
 fn extracted(message: &Message<'_>, point: Point, part: Part) -> Option<Vec<u8>> {
     let mut new = number_point(message, point);
-    let count = match message.read(4, read_integer) {
+    let count = match message.read(data_point::COUNT, read_integer) {
         Some(Value::Int(count)) => count as u64,
         _ => 0,
     };
-    let sum = match message.read(5, read_double) {
+    let sum = match message.read(data_point::SUM, read_double) {
         Some(Value::Double(sum)) => Some(sum),
         // The sum of a summary is always there; zero is not written.
         _ => (point == Point::Summary).then_some(0.0),
     };
     match part {
-        Part::Count => new.set_fixed64(6, count),
-        Part::Sum => new.set_fixed64(4, sum?.to_bits()),
+        Part::Count => new.set_fixed64(number_point::AS_INT, count),
+        Part::Sum => new.set_fixed64(number_point::AS_DOUBLE, sum?.to_bits()),
         Part::Average if count == 0 => return None,
-        Part::Average => new.set_fixed64(4, (sum? / count as f64).to_bits()),
+        Part::Average => new.set_fixed64(number_point::AS_DOUBLE, (sum? / count as f64).to_bits()),
     }
     Some(point_field(&new))
 }
@@ -331,23 +355,24 @@ fn extracted(message: &Message<'_>, point: Point, part: Part) -> Option<Vec<u8>>
 /// Creates a gauge with a data point for each quantile of a summary.
 fn quantiles<'b>(scene: &mut Scene<'_, 'b>, key: &str, suffix: &str) -> Result<'b> {
     let metric = &*scene.places[Context::Metric.place()];
-    if data_field(metric) != Some(11) {
+    if data_field(metric) != Some(metric::SUMMARY) {
         return Ok(Value::Nil);
     }
     let of_point = |message: &Message<'b>| {
-        message.map_inner(6, |quantile| {
+        message.map_inner(summary_point::QUANTILE_VALUES, |quantile| {
             let mut new = number_point(message, Point::Summary);
             let double = |number| quantile.read(number, read_double).unwrap_or(Value::Double(0.0));
-            new.set_entry(7, key, Some(&double(1)));
-            if let Value::Double(value) = double(2) {
-                new.set_fixed64(4, value.to_bits());
+            new.set_entry(number_point::ATTRIBUTES, key, Some(&double(value_at_quantile::QUANTILE)));
+            if let Value::Double(value) = double(value_at_quantile::VALUE) {
+                new.set_fixed64(number_point::AS_DOUBLE, value.to_bits());
             }
             point_field(&new)
         })
     };
-    let points = metric.look(11, |data| data.map_inner(1, of_point)).concat();
+    let points =
+        metric.look(metric::SUMMARY, |data| data.map_inner(metric_data::DATA_POINTS, of_point)).concat();
     let mut new = named_after(metric, suffix);
-    new.inner(5).set_all(1, points);
+    new.inner(metric::GAUGE).set_all(metric_data::DATA_POINTS, points);
     create(scene, new)
 }
 
@@ -356,12 +381,12 @@ fn scale(metric: &mut Message<'_>, factor: f64) -> std::result::Result<(), Fault
     let data = data_field(metric).ok_or("the metric has no data")?;
     let point = Point::in_field(data).expect("a field with data");
     let doubles: &[u64] = match point {
-        Point::Number => &[4],
-        Point::Histogram => &[5, 11, 12],
-        Point::Summary => &[5],
+        Point::Number => &[number_point::AS_DOUBLE],
+        Point::Histogram => &[data_point::SUM, histogram_point::MIN, histogram_point::MAX],
+        Point::Summary => &[data_point::SUM],
         Point::Exponential => return Err("an exponential histogram cannot be scaled".into()),
     };
-    let mut points = metric.inner(data).take(1);
+    let mut points = metric.inner(data).take(metric_data::DATA_POINTS);
     for message in &mut points {
         for number in doubles {
             if let Some(Value::Double(value)) = message.read(*number, read_double) {
@@ -370,20 +395,28 @@ fn scale(metric: &mut Message<'_>, factor: f64) -> std::result::Result<(), Fault
         }
         match point {
             Point::Number => {
-                if let Some(Value::Int(value)) = message.read(6, read_integer) {
-                    message.set_fixed64(6, (value as f64 * factor) as i64 as u64);
+                if let Some(Value::Int(value)) = message.read(number_point::AS_INT, read_integer) {
+                    message.set_fixed64(number_point::AS_INT, (value as f64 * factor) as i64 as u64);
                 }
             }
             Point::Histogram => {
                 let bounds = leaves(Context::DataPoint).iter().find(|leaf| leaf.name == "explicit_bounds");
                 let access = Access { place: 0, leaf: *bounds.expect("it is in the table") };
                 access.scale_list(message, factor);
-                scale_inner(message, 8, &[3], &[6], factor);
+                scale_inner(
+                    message,
+                    histogram_point::EXEMPLARS,
+                    &[exemplar::AS_DOUBLE],
+                    &[exemplar::AS_INT],
+                    factor,
+                );
             }
-            _ => scale_inner(message, 6, &[2], &[], factor),
+            _ => {
+                scale_inner(message, summary_point::QUANTILE_VALUES, &[value_at_quantile::VALUE], &[], factor)
+            }
         }
     }
-    metric.inner(data).put(1, points);
+    metric.inner(data).put(metric_data::DATA_POINTS, points);
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use crate::fields::{read_integer, read_text};
 use crate::message::Message;
 use crate::problem::Fault;
 use crate::value::Value;
+use alloy_formats::proto::otlp::{span, span_kind};
 
 pub(super) const ALL: &[Function] = &[Function {
     contexts: &[Context::Span],
@@ -32,23 +33,18 @@ pub(super) const ALL: &[Function] = &[Function {
     )
 }];
 
-/// The fields of a span with its name, its kind and its attributes.
-const NAME: u64 = 5;
-const KIND: u64 = 6;
-const ATTRIBUTES: u64 = 9;
-
 fn set_semconv_span_name<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<Value<'b>, Fault> {
     let span = &mut *scene.places[Context::Span.place()];
     let Some(name) = Conventional(span).name() else { return Ok(Value::Nil) };
-    let before = span.read(NAME, read_text).unwrap_or(Value::text(""));
+    let before = span.read(span::NAME, read_text).unwrap_or(Value::text(""));
     if matches!(&before, Value::Text(before) if *before == name) {
         return Ok(Value::Nil);
     }
     let mut field = Vec::new();
-    crate::message::put_delimited(&mut field, NAME, name.as_bytes());
-    span.set(NAME, Some(field));
+    crate::message::put_delimited(&mut field, span::NAME, name.as_bytes());
+    span.set(span::NAME, Some(field));
     if let Some(key) = call.constant_text(1) {
-        span.set_entry(ATTRIBUTES, key, Some(&before));
+        span.set_entry(span::ATTRIBUTES, key, Some(&before));
     }
     Ok(Value::Nil)
 }
@@ -60,26 +56,26 @@ struct Conventional<'s, 'b>(&'s Message<'b>);
 
 impl Conventional<'_, '_> {
     fn name(&self) -> Option<String> {
-        let Some(Value::Int(kind)) = self.0.read(KIND, read_integer) else { return None };
-        match kind {
-            2 => self.http("http.route").or_else(|| self.rpc()).or_else(|| self.messaging()),
-            3 => {
+        let Some(Value::Int(kind)) = self.0.read(span::KIND, read_integer) else { return None };
+        match kind as u64 {
+            span_kind::SERVER => self.http("http.route").or_else(|| self.rpc()).or_else(|| self.messaging()),
+            span_kind::CLIENT => {
                 let http = self.http("url.template").or_else(|| self.rpc());
                 http.or_else(|| self.database()).or_else(|| self.messaging())
             }
-            4 | 5 => self.messaging(),
+            span_kind::PRODUCER | span_kind::CONSUMER => self.messaging(),
             _ => None,
         }
     }
 
     /// Returns the text of the first of these attributes that exists.
     fn first(&self, names: &[&str]) -> Option<String> {
-        let found = names.iter().find_map(|name| self.0.entry(ATTRIBUTES, name));
+        let found = names.iter().find_map(|name| self.0.entry(span::ATTRIBUTES, name));
         found.map(|value| value.stored_text().into_owned())
     }
 
     fn is_true(&self, name: &str) -> bool {
-        matches!(self.0.entry(ATTRIBUTES, name), Some(Value::Bool(true)))
+        matches!(self.0.entry(span::ATTRIBUTES, name), Some(Value::Bool(true)))
     }
 
     fn server(&self) -> Option<String> {

@@ -6,6 +6,7 @@ use crate::context::{Context, Scene};
 use crate::fields::read_bytes;
 use crate::problem::Fault;
 use crate::value::Value;
+use alloy_formats::proto::otlp::span;
 use alloy_formats::unhex;
 
 type Result<'b> = std::result::Result<Value<'b>, Fault>;
@@ -44,7 +45,7 @@ pub(super) const ALL: &[Function] = &[
     Function {
         contexts: &[Context::Span],
         ..function("IsRootSpan", &[], |_, scene| {
-            let parent = scene.places[Context::Span.place()].read(4, read_bytes);
+            let parent = scene.places[Context::Span.place()].read(span::PARENT_SPAN_ID, read_bytes);
             let has_parent = matches!(parent, Some(Value::Bytes(id)) if id.iter().any(|byte| *byte != 0));
             Ok(Value::Bool(!has_parent))
         })

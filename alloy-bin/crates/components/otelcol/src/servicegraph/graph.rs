@@ -6,6 +6,8 @@ use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
 use crate::spanmetrics::{Histogram, Now, Owned, Series, Start, Table};
 use crate::summaries::Instance;
+use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
+use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
@@ -16,13 +18,6 @@ use alloy_otlp::{
 const SERIES_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 /// The largest number of pairs of services, with their dimensions.
 const SERIES_MAX: usize = 100_000;
-
-/// The numbers of span kinds, and of the status `ERROR`.
-const SERVER: u64 = 2;
-const CLIENT: u64 = 3;
-const PRODUCER: u64 = 4;
-const CONSUMER: u64 = 5;
-const ERROR: u64 = 2;
 
 /// The requests between services.
 pub(crate) struct Graph {

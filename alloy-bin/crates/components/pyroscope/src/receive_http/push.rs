@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::Deserialize;
 
+use crate::request::{label_pair, push_request, raw_profile_series, raw_sample};
 use alloy_formats::telemetry::ProfileContent;
 use alloy_formats::wire::{Fault, Field, Fields};
 
@@ -30,7 +31,7 @@ pub(super) fn from_protobuf(body: &Bytes) -> Result<Vec<Series>, String> {
     let read = || {
         let mut all = Vec::new();
         for field in Fields::of(body) {
-            if let (1, message) = field? {
+            if let (push_request::SERIES, message) = field? {
                 all.push(series(body, message.bytes()?)?);
             }
         }
@@ -45,13 +46,13 @@ fn series<'b>(body: &'b Bytes, message: &'b [u8]) -> Result<Series, Fault<'b>> {
     let mut series = Series::default();
     for field in Fields::of(message) {
         match field? {
-            (1, label) => series.labels.push(texts(label.bytes()?)?),
-            (2, sample) => {
+            (raw_profile_series::LABELS, label) => series.labels.push(texts(label.bytes()?)?),
+            (raw_profile_series::SAMPLES, sample) => {
                 let (mut id, mut data) = (String::new(), Bytes::new());
                 for field in Fields::of(sample.bytes()?) {
                     match field? {
-                        (1, value) => data = body.slice_ref(value.bytes()?),
-                        (2, value) => id = value.text()?.to_owned(),
+                        (raw_sample::RAW_PROFILE, value) => data = body.slice_ref(value.bytes()?),
+                        (raw_sample::ID, value) => id = value.text()?.to_owned(),
                         _ => {}
                     }
                 }
@@ -68,8 +69,8 @@ fn texts(message: &[u8]) -> Result<(String, String), Fault<'_>> {
     let (mut name, mut value) = (String::new(), String::new());
     for field in Fields::of(message) {
         match field? {
-            (1, text @ Field::Bytes(_)) => name = text.text()?.to_owned(),
-            (2, text @ Field::Bytes(_)) => value = text.text()?.to_owned(),
+            (label_pair::NAME, text @ Field::Bytes(_)) => name = text.text()?.to_owned(),
+            (label_pair::VALUE, text @ Field::Bytes(_)) => value = text.text()?.to_owned(),
             _ => {}
         }
     }

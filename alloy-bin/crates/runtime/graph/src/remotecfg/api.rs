@@ -9,10 +9,23 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 
 use alloy_component::http_client::{HttpClient, parse_url, read};
+use alloy_formats::proto::map_entry;
+use alloy_formats::protobuf::tag::{delimited, varint};
 use alloy_formats::wire::Fields;
-use alloy_formats::{delimited, put_bytes, put_varint};
+use alloy_formats::{put_bytes, put_varint};
 
 use super::arguments::{Arguments, RESERVED, seed};
+
+// The fields of `collector.proto`.
+alloy_formats::proto_numbers! {
+    /// The fields that the requests share. `UnregisterCollectorRequest` has only the ID.
+    collector_request { ID = 1, LOCAL_ATTRIBUTES = 4 }
+    register_collector_request { NAME = 3 }
+    get_config_request { HASH = 3, REMOTE_CONFIG_STATUS = 5 }
+    get_config_response { CONTENT = 1, HASH = 2, NOT_MODIFIED = 3 }
+    remote_config_status { STATUS = 1, ERROR_MESSAGE = 2 }
+    remote_config_statuses { APPLIED = 1, FAILED = 3 }
+}
 
 /// The maximum time for a request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -97,22 +110,22 @@ impl Api {
     /// Tells the server that this agent exists.
     pub(super) async fn register(&self) -> anyhow::Result<()> {
         let mut message = self.description();
-        put_text(&mut message, 3, &self.name);
+        put_text(&mut message, register_collector_request::NAME, &self.name);
         self.call("RegisterCollector", message).await.map(drop)
     }
 
     /// Tells the server that this agent stops.
     pub(super) async fn unregister(&self) -> anyhow::Result<()> {
         let mut message = Vec::new();
-        put_text(&mut message, 1, &self.id);
+        put_text(&mut message, collector_request::ID, &self.id);
         self.call("UnregisterCollector", message).await.map(drop)
     }
 
     /// Asks for the configuration. `hash` is that of the last answer.
     pub(super) async fn configuration(&self, hash: &str, outcome: &Outcome) -> anyhow::Result<Answer> {
         let mut message = self.description();
-        put_text(&mut message, 3, hash);
-        put_bytes(&mut message, delimited(5), &status(outcome));
+        put_text(&mut message, get_config_request::HASH, hash);
+        put_bytes(&mut message, delimited(get_config_request::REMOTE_CONFIG_STATUS), &status(outcome));
         let answer = self.call("GetConfig", message).await?;
         read_configuration(&answer).with_context(|| format!("{} sent no valid answer", self.url))
     }
@@ -120,12 +133,12 @@ impl Api {
     /// Returns the fields that describe this agent in all messages.
     fn description(&self) -> Vec<u8> {
         let mut message = Vec::new();
-        put_text(&mut message, 1, &self.id);
+        put_text(&mut message, collector_request::ID, &self.id);
         for (name, value) in &self.attributes {
             let mut pair = Vec::new();
-            put_text(&mut pair, 1, name);
-            put_text(&mut pair, 2, value);
-            put_bytes(&mut message, delimited(4), &pair);
+            put_text(&mut pair, map_entry::KEY, name);
+            put_text(&mut pair, map_entry::VALUE, value);
+            put_bytes(&mut message, delimited(collector_request::LOCAL_ATTRIBUTES), &pair);
         }
         message
     }
@@ -174,12 +187,12 @@ fn status(outcome: &Outcome) -> Vec<u8> {
     let mut message = Vec::new();
     let (number, error) = match outcome {
         Outcome::Unset => return message,
-        Outcome::Applied => (1, ""),
-        Outcome::Failed(error) => (3, error.as_str()),
+        Outcome::Applied => (remote_config_statuses::APPLIED, ""),
+        Outcome::Failed(error) => (remote_config_statuses::FAILED, error.as_str()),
     };
-    message.push(1 << 3);
+    message.push(varint(remote_config_status::STATUS));
     put_varint(&mut message, number);
-    put_text(&mut message, 2, error);
+    put_text(&mut message, remote_config_status::ERROR_MESSAGE, error);
     message
 }
 
@@ -188,16 +201,16 @@ fn read_configuration(message: &[u8]) -> anyhow::Result<Answer> {
     for field in Fields::of(message) {
         let wrong = |(_, expected): (&[u8], &str)| anyhow::anyhow!("expected {expected}");
         match field.map_err(wrong)? {
-            (1, value) => text = value.text().map_err(wrong)?.to_owned(),
-            (2, value) => hash = value.text().map_err(wrong)?.to_owned(),
-            (3, value) => is_unchanged = value.integer().map_err(wrong)? != 0,
+            (get_config_response::CONTENT, value) => text = value.text().map_err(wrong)?.to_owned(),
+            (get_config_response::HASH, value) => hash = value.text().map_err(wrong)?.to_owned(),
+            (get_config_response::NOT_MODIFIED, value) => is_unchanged = value.integer().map_err(wrong)? != 0,
             _ => {}
         }
     }
     Ok(if is_unchanged { Answer::Unchanged } else { Answer::Text { text, hash } })
 }
 
-fn put_text(message: &mut Vec<u8>, field: u8, text: &str) {
+fn put_text(message: &mut Vec<u8>, field: u64, text: &str) {
     if !text.is_empty() {
         put_bytes(message, delimited(field), text.as_bytes());
     }
