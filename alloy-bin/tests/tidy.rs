@@ -36,7 +36,11 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
     ),
 ];
 
-const UNSAFE_IN: [&str; 2] = ["alloy-wal/src/storage/mmap.rs", "alloy-bin/src/allocator.rs"];
+const UNSAFE_IN: [&str; 3] = [
+    "alloy-wal/src/storage/mmap.rs",
+    "alloy-bin/src/allocator.rs",
+    "alloy-bin/crates/components/prometheus-exporter/src/exporter_unix/adjtimex.rs",
+];
 
 #[test]
 fn every_file_keeps_the_rules_of_the_house() {
@@ -79,8 +83,10 @@ fn crates_without_unsafe_code_say_so() {
     let mut findings = Vec::new();
     for file in rust_files() {
         let is_root = file.path.ends_with("/src/lib.rs") || file.path.ends_with("/src/main.rs");
-        // The log maps files, and the program gives jemalloc its settings.
-        let has_unsafe_code = file.path.starts_with("alloy-wal/") || file.path == "alloy-bin/src/main.rs";
+        let folder = file.path.trim_end_matches("lib.rs").trim_end_matches("main.rs");
+        // The library of `alloy-bin` shares its folder with the program, which has the allocator.
+        let has_unsafe_code =
+            file.path != "alloy-bin/src/lib.rs" && UNSAFE_IN.iter().any(|path| path.starts_with(folder));
         let wanted = if has_unsafe_code { "(unsafe_code)" } else { "#![forbid(unsafe_code)]" };
         if is_root && !file.text.contains(wanted) {
             findings.push(file.finding(1, &format!("the crate's root lacks {wanted}")));
@@ -187,7 +193,7 @@ fn forbidden_words(file: &File) -> Vec<String> {
     if !UNSAFE_IN.contains(&file.path.as_str()) {
         let lines = lines_with(&file.code, "unsafe");
         findings.extend(
-            lines.map(|line| file.finding(line, &format!("unsafe code belongs into {}", UNSAFE_IN[0]))),
+            lines.map(|line| file.finding(line, &format!("unsafe code belongs into one of {UNSAFE_IN:?}"))),
         );
     }
     for (_, names, why) in NEVER_IN.iter().filter(|(prefix, ..)| file.path.starts_with(prefix)) {

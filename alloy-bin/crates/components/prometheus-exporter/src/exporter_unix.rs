@@ -2,6 +2,7 @@
 //!
 //! | file | content |
 //! | --- | --- |
+//! | `adjtimex.rs` | the system call for the state of the clock |
 //! | `arguments.rs` | the arguments |
 //! | `collectors.rs` | the list of collectors, and the selection of those that run |
 //! | `host.rs` | access to the machine's files, and helpers for tables of metrics |
@@ -22,6 +23,7 @@ use alloy_component::http_client::InMemoryPage;
 use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
 
+mod adjtimex;
 mod arguments;
 mod collectors;
 mod disks;

@@ -1,6 +1,6 @@
 //! Components that expose metrics: those of the agent itself, of its machine and containers, of
 //! databases, and of targets that it probes.
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod exporter;
 #[cfg(feature = "blackbox")]

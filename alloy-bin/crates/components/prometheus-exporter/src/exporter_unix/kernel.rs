@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use rtime_clock::adjtime::{Timex, adjtimex};
+use nix::libc::{STA_NANO, TIME_ERROR};
 use rustix::system::uname as kernel_name;
 
+use super::adjtimex::read_clock;
 use super::host::{Host, Metric, columns, counter, figure, gauge, nothing, numbered, read, required, text};
 use alloy_formats::telemetry::Page;
 
@@ -120,20 +121,14 @@ pub(super) fn time(host: &Host, page: &mut Page) -> io::Result<()> {
     Ok(())
 }
 
-/// The kernel's state for a clock that is not synchronized, and the status flag for values in nanoseconds.
-const TIME_ERROR: i32 = 5;
-const STA_NANO: i32 = 0x2000;
-
 /// The unit of the kernel's frequencies: parts per million with a 16-bit fraction.
 const PPM_16: f64 = 1e-6 / 65536.0;
 
 pub(super) fn timex(_host: &Host, page: &mut Page) -> io::Result<()> {
-    let mut clock = Timex::new();
-    let state = match adjtimex(&mut clock) {
+    let (state, clock) = match read_clock() {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(nothing()),
-        state => state?,
+        result => result?,
     };
-    let clock = clock.0;
     let unit = if clock.status & STA_NANO != 0 { 1e-9 } else { 1e-6 };
     #[rustfmt::skip]
     let table = [
