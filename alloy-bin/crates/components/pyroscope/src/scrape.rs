@@ -6,11 +6,13 @@
 //! | `job.rs` | the profiles of a target: their URLs and labels |
 //! | `fetch.rs` | one request |
 //! | `increase.rs` | the increase of a profile since the last one |
+//! | `pprof.rs` | the messages of a profile |
 
 mod arguments;
 mod fetch;
 mod increase;
 mod job;
+mod pprof;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

@@ -2,64 +2,156 @@
 //!
 //! Source: `model.proto` and `collector.proto` of <https://github.com/jaegertracing/jaeger-idl>.
 
+use bytes::Bytes;
+use prost::Message;
+
 use super::JaegerError;
 use super::model::{Batch, Process, Reference, Span, Tag, TagValue};
-use alloy_formats::wire::{Fault, Field, Fields};
 
-type Result<'b, T> = std::result::Result<T, Fault<'b>>;
+/// The messages, as far as they are read.
+///
+/// NOTE: Spans and tags stay encoded until they are converted, one at a time. An empty one has two bytes on the wire,
+/// and its struct would take up to a hundred times as much memory.
+mod api {
+    use bytes::Bytes;
+    use prost::{Enumeration, Message};
 
-pub(super) fn read(message: &[u8]) -> std::result::Result<Batch, JaegerError> {
-    let mut batch = Batch::default();
-    let mut nameless = None;
-    let result = each(message, |number, field| {
-        if number == 1 {
-            return each(field.bytes()?, |number, field| {
-                match number {
-                    // After the first fault, no more memory is used.
-                    1 if nameless.is_none() => match span(field.bytes()?)?.identified() {
-                        Ok(span) => batch.spans.push(span),
-                        Err(error) => nameless = Some(error),
-                    },
-                    2 => batch.process = process(field.bytes()?)?,
-                    _ => {}
-                }
-                Ok(())
-            });
-        }
-        Ok(())
-    });
-    result.map_err(|(_, expected)| JaegerError::Protobuf(expected))?;
-    nameless.map_or(Ok(batch), Err)
-}
-
-/// Calls `read` for each field.
-fn each<'b>(message: &'b [u8], mut read: impl FnMut(u64, Field<'b>) -> Result<'b, ()>) -> Result<'b, ()> {
-    for field in Fields::of(message) {
-        let (number, field) = field?;
-        read(number, field)?;
+    #[derive(Message)]
+    pub(super) struct PostSpansRequest {
+        #[prost(message, required, tag = "1")]
+        pub(super) batch: Batch,
     }
-    Ok(())
+
+    #[derive(Message)]
+    pub(super) struct Batch {
+        #[prost(bytes = "bytes", repeated, tag = "1")]
+        pub(super) spans: Vec<Bytes>,
+        #[prost(message, required, tag = "2")]
+        pub(super) process: Process,
+    }
+
+    #[derive(Message)]
+    pub(super) struct Span {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub(super) trace_id: Bytes,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub(super) span_id: Bytes,
+        #[prost(string, tag = "3")]
+        pub(super) operation_name: String,
+        #[prost(message, repeated, tag = "4")]
+        pub(super) references: Vec<SpanRef>,
+        #[prost(uint32, tag = "5")]
+        pub(super) flags: u32,
+        #[prost(message, required, tag = "6")]
+        pub(super) start_time: Time,
+        #[prost(message, required, tag = "7")]
+        pub(super) duration: Time,
+        #[prost(bytes = "bytes", repeated, tag = "8")]
+        pub(super) tags: Vec<Bytes>,
+        #[prost(message, repeated, tag = "9")]
+        pub(super) logs: Vec<Log>,
+        #[prost(message, optional, tag = "10")]
+        pub(super) process: Option<Process>,
+    }
+
+    #[derive(Message)]
+    pub(super) struct SpanRef {
+        #[prost(bytes = "vec", tag = "1")]
+        pub(super) trace_id: Vec<u8>,
+        #[prost(bytes = "vec", tag = "2")]
+        pub(super) span_id: Vec<u8>,
+        #[prost(enumeration = "SpanRefType", tag = "3")]
+        pub(super) ref_type: i32,
+    }
+
+    #[derive(Debug, Clone, Copy, PartialEq, Enumeration)]
+    pub(super) enum SpanRefType {
+        ChildOf = 0,
+        FollowsFrom = 1,
+    }
+
+    /// A `Timestamp` or a `Duration`. OTLP has no negative times, so the numbers are read as unsigned.
+    #[derive(Message)]
+    pub(super) struct Time {
+        #[prost(uint64, tag = "1")]
+        pub(super) seconds: u64,
+        #[prost(uint64, tag = "2")]
+        pub(super) nanos: u64,
+    }
+
+    #[derive(Message)]
+    pub(super) struct Process {
+        #[prost(string, tag = "1")]
+        pub(super) service_name: String,
+        #[prost(bytes = "bytes", repeated, tag = "2")]
+        pub(super) tags: Vec<Bytes>,
+    }
+
+    #[derive(Message)]
+    pub(super) struct Log {
+        #[prost(message, required, tag = "1")]
+        pub(super) timestamp: Time,
+        #[prost(bytes = "bytes", repeated, tag = "2")]
+        pub(super) fields: Vec<Bytes>,
+    }
+
+    #[derive(Message)]
+    pub(super) struct KeyValue {
+        #[prost(string, tag = "1")]
+        pub(super) key: String,
+        #[prost(enumeration = "ValueType", tag = "2")]
+        pub(super) v_type: i32,
+        #[prost(string, tag = "3")]
+        pub(super) v_str: String,
+        #[prost(bool, tag = "4")]
+        pub(super) v_bool: bool,
+        #[prost(int64, tag = "5")]
+        pub(super) v_int64: i64,
+        #[prost(double, tag = "6")]
+        pub(super) v_float64: f64,
+        #[prost(bytes = "vec", tag = "7")]
+        pub(super) v_binary: Vec<u8>,
+    }
+
+    #[derive(Debug, Clone, Copy, Enumeration)]
+    pub(super) enum ValueType {
+        String = 0,
+        Bool = 1,
+        Int64 = 2,
+        Float64 = 3,
+        Binary = 4,
+    }
 }
 
-fn span(message: &[u8]) -> Result<'_, Span> {
-    let mut span = Span::default();
-    each(message, |number, field| {
-        match number {
-            1 => span.trace = id(field.bytes()?),
-            2 => span.id = u64::from_be_bytes(id(field.bytes()?)),
-            3 => span.name = field.text()?.to_owned(),
-            4 => span.references.push(reference(field.bytes()?)?),
-            5 => span.flags = field.integer()? as u32,
-            6 => span.start_ns = time(field.bytes()?)?,
-            7 => span.duration_ns = time(field.bytes()?)?,
-            8 => span.tags.push(tag(field.bytes()?)?),
-            9 => span.logs.push(log(field.bytes()?)?),
-            10 => span.process = Some(process(field.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(span)
+pub(super) fn read(message: &[u8]) -> Result<Batch, JaegerError> {
+    let request = api::PostSpansRequest::decode(Bytes::copy_from_slice(message));
+    let batch = request.map_err(|_| JaegerError::Protobuf("a valid Batch"))?.batch;
+    let mut spans = Vec::new();
+    for encoded in batch.spans {
+        spans.push(span(encoded)?.identified()?);
+    }
+    Ok(Batch { process: process(batch.process)?, spans })
+}
+
+fn span(encoded: Bytes) -> Result<Span, JaegerError> {
+    let span = api::Span::decode(encoded).map_err(|_| JaegerError::Protobuf("a valid Span"))?;
+    let mut logs = Vec::with_capacity(span.logs.len());
+    for log in span.logs {
+        logs.push((nanoseconds(&log.timestamp), tags(log.fields)?));
+    }
+    Ok(Span {
+        trace: id(&span.trace_id),
+        id: u64::from_be_bytes(id(&span.span_id)),
+        parent: 0,
+        name: span.operation_name,
+        references: span.references.into_iter().map(reference).collect(),
+        flags: span.flags,
+        start_ns: nanoseconds(&span.start_time),
+        duration_ns: nanoseconds(&span.duration),
+        tags: tags(span.tags)?,
+        logs,
+        process: span.process.map(process).transpose()?,
+    })
 }
 
 /// Returns an ID with its whole length. A shorter one has leading zeros.
@@ -70,84 +162,34 @@ fn id<const N: usize>(bytes: &[u8]) -> [u8; N] {
     id
 }
 
-fn reference(message: &[u8]) -> Result<'_, Reference> {
-    let mut reference = Reference::default();
-    each(message, |number, field| {
-        match number {
-            1 => reference.trace = id(field.bytes()?),
-            2 => reference.span = u64::from_be_bytes(id(field.bytes()?)),
-            3 => reference.follows = field.integer()? == 1,
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(reference)
+fn reference(reference: api::SpanRef) -> Reference {
+    Reference {
+        trace: id(&reference.trace_id),
+        span: u64::from_be_bytes(id(&reference.span_id)),
+        follows: reference.ref_type() == api::SpanRefType::FollowsFrom,
+    }
 }
 
-/// Reads a `Timestamp` or a `Duration`: seconds and nanoseconds.
-fn time(message: &[u8]) -> Result<'_, u64> {
-    let mut time_ns = 0_u64;
-    each(message, |number, field| {
-        match number {
-            1 => time_ns = time_ns.saturating_add(field.integer()?.saturating_mul(1_000_000_000)),
-            2 => time_ns = time_ns.saturating_add(field.integer()?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(time_ns)
+fn nanoseconds(time: &api::Time) -> u64 {
+    time.seconds.saturating_mul(1_000_000_000).saturating_add(time.nanos)
 }
 
-fn process(message: &[u8]) -> Result<'_, Process> {
-    let mut process = Process::default();
-    each(message, |number, field| {
-        match number {
-            1 => process.service = field.text()?.to_owned(),
-            2 => process.tags.push(tag(field.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(process)
+fn process(process: api::Process) -> Result<Process, JaegerError> {
+    Ok(Process { service: process.service_name, tags: tags(process.tags)? })
 }
 
-fn log(message: &[u8]) -> Result<'_, (u64, Vec<Tag>)> {
-    let (mut time_ns, mut fields) = (0, Vec::new());
-    each(message, |number, field| {
-        match number {
-            1 => time_ns = time(field.bytes()?)?,
-            2 => fields.push(tag(field.bytes()?)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok((time_ns, fields))
-}
-
-/// Reads a `KeyValue`. The field `v_type` says which of the others counts.
-fn tag(message: &[u8]) -> Result<'_, Tag> {
-    let (mut name, mut kind) = (String::new(), 0);
-    let (mut text, mut number_value, mut double, mut bytes) = (String::new(), 0, 0.0, Vec::new());
-    let mut truth = false;
-    each(message, |number, field| {
-        match number {
-            1 => name = field.text()?.to_owned(),
-            2 => kind = field.integer()?,
-            3 => text = field.text()?.to_owned(),
-            4 => truth = field.integer()? != 0,
-            5 => number_value = field.integer()? as i64,
-            6 => double = field.double()?,
-            7 => bytes = field.bytes()?.to_vec(),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    let value = match kind {
-        1 => TagValue::Bool(truth),
-        2 => TagValue::Int(number_value),
-        3 => TagValue::Double(double),
-        4 => TagValue::Bytes(bytes),
-        _ => TagValue::Text(text),
-    };
-    Ok((name, value))
+fn tags(encoded: Vec<Bytes>) -> Result<Vec<Tag>, JaegerError> {
+    let mut tags = Vec::with_capacity(encoded.len());
+    for tag in encoded {
+        let tag = api::KeyValue::decode(tag).map_err(|_| JaegerError::Protobuf("a valid KeyValue"))?;
+        let value = match tag.v_type() {
+            api::ValueType::String => TagValue::Text(tag.v_str),
+            api::ValueType::Bool => TagValue::Bool(tag.v_bool),
+            api::ValueType::Int64 => TagValue::Int(tag.v_int64),
+            api::ValueType::Float64 => TagValue::Double(tag.v_float64),
+            api::ValueType::Binary => TagValue::Bytes(tag.v_binary),
+        };
+        tags.push((tag.key, value));
+    }
+    Ok(tags)
 }

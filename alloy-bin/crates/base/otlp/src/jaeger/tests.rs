@@ -95,6 +95,17 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
             }
         }
     }
+    let whole = bytes(PROTOBUF);
+    for at in 1..whole.len() {
+        assert!(jaeger_protobuf_to_otlp(&whole[..at]).is_err(), "{at}");
+        for change in [0x01, 0x80, 0xff] {
+            let mut changed = whole.clone();
+            changed[at] ^= change;
+            if let Ok(batch) = jaeger_protobuf_to_otlp(&changed) {
+                assert!(crate::check_otlp(Signal::Traces, batch.body).is_ok());
+            }
+        }
+    }
     let deep = [12, 0, 1].repeat(1000);
     assert!(jaeger_thrift_to_otlp(&deep.into()).is_err());
     let no_id = jaeger_protobuf_to_otlp(&[10, 2, 10, 0]).expect_err("the span has no ID");

@@ -9,6 +9,7 @@ use http::{Method, Request};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
 use serde::Deserialize;
 use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
@@ -22,6 +23,36 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Containerd {
     socket: PathBuf,
     namespace: String,
+}
+
+/// The messages of `containers.proto`, as far as they are needed.
+#[derive(Message)]
+struct GetContainerRequest {
+    #[prost(string, tag = "1")]
+    id: String,
+}
+
+#[derive(Message)]
+struct GetContainerResponse {
+    #[prost(message, optional, tag = "1")]
+    container: Option<ContainerMessage>,
+}
+
+#[derive(Message)]
+struct ContainerMessage {
+    #[prost(btree_map = "string, string", tag = "2")]
+    labels: BTreeMap<String, String>,
+    #[prost(string, tag = "3")]
+    image: String,
+    #[prost(message, optional, tag = "5")]
+    spec: Option<Any>,
+}
+
+/// A `google.protobuf.Any` whose value is JSON.
+#[derive(Message)]
+struct Any {
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
 }
 
 /// The parts of a container's specification (OCI) that have metrics.
@@ -47,9 +78,8 @@ impl Containerd {
         let (mut sender, connection) =
             http2::Builder::new(TokioExecutor::new()).handshake(TokioIo::new(stream)).await?;
         let _connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
-        // The field `id` has the number 1. An id has 64 characters, so one byte is enough for a length.
-        let length = u8::try_from(id.len()).ok().filter(|length| *length < 126).context("a long id")?;
-        let message = [&[0, 0, 0, 0, length + 2, 0x0a, length][..], id.as_bytes()].concat();
+        let message = GetContainerRequest { id: id.to_owned() }.encode_to_vec();
+        let message = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
         let request = Request::builder()
             .method(Method::POST)
             .uri("http://containerd/containerd.services.containers.v1.Containers/Get")
@@ -71,66 +101,15 @@ impl Containerd {
 
 /// Reads the message `GetContainerResponse`.
 fn parse(id: &str, message: &[u8]) -> Option<Container> {
-    let container = fields(message)?.into_iter().find(|(number, _)| *number == 1)?.1;
-    let (mut labels, mut image, mut variables) = (BTreeMap::new(), String::new(), Vec::new());
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    for (number, value) in fields(container)? {
-        match number {
-            2 => {
-                let entry: BTreeMap<u64, &[u8]> = fields(value)?.into_iter().collect();
-                let of = |number| entry.get(&number).map(|bytes| text(bytes)).unwrap_or_default();
-                labels.insert(of(1), of(2));
-            }
-            3 => image = text(value),
-            // An `Any` whose value is JSON.
-            5 => {
-                let json = fields(value)?.into_iter().find(|(number, _)| *number == 2)?.1;
-                let specification: Specification = serde_json::from_slice(json).ok()?;
-                variables = specification.process.map(|process| process.env).unwrap_or_default();
-            }
-            _ => {}
-        }
+    let ContainerMessage { labels, image, spec } = GetContainerResponse::decode(message).ok()?.container?;
+    let mut variables = Vec::new();
+    if let Some(spec) = spec {
+        let specification: Specification = serde_json::from_slice(&spec.value).ok()?;
+        variables = specification.process.map(|process| process.env).unwrap_or_default();
     }
     // The containers of a pod share the network of its sandbox.
     let has_network = labels.get("io.cri-containerd.kind").is_some_and(|kind| kind == "sandbox");
     Some(Container { name: id.to_owned(), image, labels, variables, has_network, ..Container::default() })
-}
-
-/// Returns the fields of a message that have a length: texts, bytes and messages.
-fn fields(mut message: &[u8]) -> Option<Vec<(u64, &[u8])>> {
-    let mut found = Vec::new();
-    while !message.is_empty() {
-        let key = varint(&mut message)?;
-        let length = match key & 7 {
-            0 => {
-                varint(&mut message)?;
-                continue;
-            }
-            1 => 8,
-            2 => usize::try_from(varint(&mut message)?).ok()?,
-            5 => 4,
-            _ => return None,
-        };
-        let (value, rest) = message.split_at_checked(length)?;
-        message = rest;
-        if key & 7 == 2 {
-            found.push((key >> 3, value));
-        }
-    }
-    Some(found)
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let (first, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(first & 0x7f) << shift;
-        if first & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

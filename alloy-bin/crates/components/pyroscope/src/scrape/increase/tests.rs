@@ -1,5 +1,7 @@
 //! Profiles of a program, one after the other, and what is added in between.
 
+use alloy_formats::{delimited, put_bytes, put_varint};
+
 use super::*;
 
 const COUNTED: &[&str] = &["alloc_objects", "alloc_space"];
@@ -63,20 +65,27 @@ type Read = (Vec<String>, Vec<i64>);
 
 /// Reads a profile back: the stacks, the duration, and the number of functions.
 fn read(profile: &Bytes) -> (Vec<Read>, u64, usize) {
-    let plain = plain(profile).expect("it is sound");
-    let parsed = Parsed::of(&plain).expect("it is sound");
-    let text = |place: u64| String::from_utf8_lossy(parsed.texts[place as usize]).into_owned();
-    let function = |number: &u64| {
-        let of = parsed.messages(FUNCTION).find(|function| integer(function, 1) == *number);
-        text(integer(of.expect("it is there"), 2))
-    };
-    let stacks = parsed.samples.iter().map(|sample| {
-        let (_, stack) = parsed.stack(sample).expect("it is sound");
-        let names = stack.locations.iter().flat_map(|location| &parsed.locations[location].1).map(function);
-        (names.collect(), stack.values)
-    });
-    assert_eq!(parsed.value_names().collect::<Vec<_>>(), TYPES);
-    (stacks.collect(), integer(&plain, DURATION), parsed.messages(FUNCTION).count())
+    let profile = Profile::decode(plain(profile).expect("it is sound")).expect("it is sound");
+    let mut stacks = Vec::new();
+    for sample in &profile.sample {
+        let mut names = Vec::new();
+        for id in &sample.location_id {
+            let location = profile.location.iter().find(|location| location.id == *id).expect("it is there");
+            let function =
+                profile.function.iter().find(|function| function.id == location.line[0].function_id);
+            names.push(
+                String::from_utf8_lossy(profile.text(function.expect("it is there").name)).into_owned(),
+            );
+        }
+        assert_eq!((profile.text(sample.label[0].key), sample.label[0].num), (&b"bytes"[..], 16));
+        stacks.push((names, sample.value.clone()));
+    }
+    let types: Vec<&[u8]> = profile.sample_type.iter().map(|of| profile.text(of.r#type)).collect();
+    assert_eq!(types, TYPES.map(str::as_bytes));
+    // The types, their unit, the label and the functions: all other texts are empty.
+    let texts = profile.string_table.iter().filter(|text| !text.is_empty()).count();
+    assert_eq!(texts, TYPES.len() + 2 + profile.function.len());
+    (stacks, profile.duration_nanos as u64, profile.function.len())
 }
 
 #[test]
