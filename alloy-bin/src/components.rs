@@ -78,6 +78,9 @@ pub mod remote {
 
 /// Returns all components that a configuration may use.
 pub fn registrations() -> Vec<Registration> {
+    // Live debugging needs the printer for the receivers of `otelcol` in this list.
+    #[cfg(feature = "otelcol")]
+    alloy_component::set_otlp_printer(alloy_otlp::print_start_of_otlp);
     vec![
         #[cfg(feature = "dns")]
         Registration::of::<Refreshed<discovery::dns::Dns>>(),

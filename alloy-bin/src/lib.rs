@@ -14,14 +14,14 @@
 //! | [`syntax`], [`config`] | `alloy-config` | parses a configuration, and converts it into typed values |
 //! | [`telemetry`], [`formats`] | `alloy-formats`, `alloy-otlp` | the in-memory model, and the wire formats |
 //! | [`graph`], [`logging`] | `alloy-component`, `alloy-graph` | the interface of components, and the running graph |
-//! | [`http_client`], [`relabel`], [`ownership`] | `alloy-component` | the services that components can use |
+//! | [`http_client`], [`relabel`], [`ownership`] | `alloy-http`, `alloy-relabel`, `alloy-ownership` | the services that components can use |
 //! | [`outbox`] | `alloy-delivery` | delivery: logs on disk, and sending from them |
 //! | [`server`] | `alloy-server` | the HTTP server: API and pages |
-//! | [`scraping`] | `alloy-prometheus` | the scraping of one target |
-//! | [`tailing`] | `alloy-loki` | the reading of one file |
+//! | [`scraping`] | `alloy-scraping` | the scraping of targets |
+//! | [`tailing`] | `alloy-tailing` | the reading of files |
 //! | `stages` | `alloy-process` | the stages of `loki.process` (feature `process`) |
 //! | `otlp` | `alloy-otelcol` | OTLP input and output (feature `otelcol`) |
-//! | `kubernetes` | `alloy-kubernetes` | the objects of a Kubernetes API (feature `kubernetes`) |
+//! | `kubernetes` | `alloy-kube-client` | the objects of a Kubernetes API (feature `kubernetes`) |
 #![forbid(unsafe_code)]
 
 pub mod cli;
@@ -32,17 +32,20 @@ pub mod tools;
 
 pub mod components;
 
-pub use alloy_component::{http_client, open_files, ownership, relabel, storage};
 pub use alloy_config as config;
 pub use alloy_config::syntax;
 pub use alloy_graph::logging;
+pub use alloy_http as http_client;
 #[cfg(feature = "kubernetes")]
-pub use alloy_kubernetes::kubernetes;
+pub use alloy_kube_client as kubernetes;
 #[cfg(feature = "otelcol")]
 pub use alloy_otelcol::otlp;
+pub use alloy_ownership as ownership;
 #[cfg(feature = "process")]
 pub use alloy_process::stages;
-pub use alloy_prometheus::scraping;
+pub use alloy_relabel as relabel;
+pub use alloy_scraping as scraping;
+pub use alloy_system::{open_files, storage};
 
 /// The wire formats.
 pub mod formats {
@@ -76,7 +79,7 @@ pub mod server {
 /// Reading log files.
 pub mod tailing {
     pub use alloy_component::files::{Glob, Pattern, PatternError, find, find_changed};
-    pub use alloy_loki::tailing::*;
+    pub use alloy_tailing::*;
 }
 
 /// The in-memory model of telemetry.

@@ -110,7 +110,7 @@ mod text;
 pub use text::{decode_text, decode_text_lossy};
 
 mod unsupported;
-pub use unsupported::{always, check_backoff, meaningless, only, refused};
+pub use unsupported::{always, check_backoff, meaningless, only, positive, refused};
 
 mod suggest;
 pub use suggest::did_you_mean;

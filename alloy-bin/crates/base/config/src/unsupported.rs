@@ -46,6 +46,15 @@ pub fn only<T: FromValue + PartialEq + Clone>(body: &mut Body<'_>, name: &str, v
     }
 }
 
+/// Reads a duration that must be above zero.
+pub fn positive(body: &mut Body<'_>, name: &str, default: Duration) -> Duration {
+    let duration = body.optional(name, default);
+    if duration.is_zero() {
+        body.error_at(name, format!("{name} must be above zero"));
+    }
+    duration
+}
+
 /// Checks the shortest and the longest back-off between two attempts. Without a first wait, the
 /// agent would send requests to a failing endpoint without a pause.
 pub fn check_backoff(

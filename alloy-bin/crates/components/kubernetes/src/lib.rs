@@ -2,7 +2,6 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `kubernetes` | the objects of the API, listed and watched once for all components, and converted to targets |
 //! | `discovery` | `discovery.kubernetes` |
 //! | `loki` | `loki.source.kubernetes`, `loki.source.kubernetes_events` |
 //! | `prometheus` | `prometheus.operator.*` |
@@ -10,7 +9,9 @@
 #![forbid(unsafe_code)]
 
 pub mod discovery;
-pub mod kubernetes;
 pub mod loki;
 pub mod prometheus;
 pub mod remote;
+
+// The released path of items that another crate defines.
+pub use alloy_kube_client as kubernetes;

@@ -3,11 +3,13 @@
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::followed_files::FollowedFiles;
 use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
+use alloy_tailing::followed_files::FollowedFiles;
 
-pub use crate::followed_files::{Arguments, Decompression, FileMatch, FileWatch, OnPositionsFileError};
+pub use alloy_tailing::followed_files::{
+    Arguments, Decompression, FileMatch, FileWatch, OnPositionsFileError,
+};
 
 /// The `loki.source.file` component.
 pub struct SourceFile(FollowedFiles);

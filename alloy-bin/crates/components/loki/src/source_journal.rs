@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 use self::child::Journalctl;
 use self::entries::Entry;
 use self::lines::Shape;
-use crate::tailing::legacy_entries;
 use alloy_component::relabel::Rules;
 use alloy_component::{Component, Context, ExportType, Fanout, Health, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_tailing::legacy_entries;
 
 mod child;
 mod cursor;

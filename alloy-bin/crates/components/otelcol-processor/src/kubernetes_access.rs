@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use alloy_config::Body;
-use alloy_kubernetes::kubernetes::Access;
+use alloy_kube_client::Access;
 
 /// Reads `auth_type` and the block `client`, which components of other namespaces have, too.
 pub(crate) fn kubernetes_access(body: &mut Body<'_>) -> Access {

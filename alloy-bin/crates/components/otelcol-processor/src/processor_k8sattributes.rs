@@ -16,7 +16,7 @@ use crate::pods::{Filter, Index, Objects, Plan, Rules, complete, describe_surrou
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page};
-use alloy_kubernetes::kubernetes::{Access, Api};
+use alloy_kube_client::{Access, Api};
 use alloy_otlp::{OtlpEditor, OtlpResource, edit_otlp};
 
 /// The arguments of `otelcol.processor.k8sattributes`.

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use crate::filelog::Reader;
 use alloy_component::{Component, Context, ExportType, LogsReceiver};
 use alloy_formats::telemetry::Page;
-use alloy_loki::followed_files::{self, FollowedFiles};
+use alloy_tailing::followed_files::{self, FollowedFiles};
 
 pub use crate::filelog::Arguments;
 

@@ -2,8 +2,6 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `scraper.rs` | scrapes a component's share of the targets, each with its own settings |
-//! | `scraping/` | one target: its slots, the GET request, and the samples of its page |
 //! | `discovery/` | components of the namespace `discovery` |
 //! | `remote/` | components of the namespace `remote` |
 #![forbid(unsafe_code)]
@@ -17,5 +15,6 @@ pub mod remote;
 pub mod remote_write;
 pub mod scrape;
 
-pub mod scraper;
-pub mod scraping;
+// Released paths of items that another crate defines.
+pub use alloy_scraping as scraping;
+pub use alloy_scraping::scraper;

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use super::scraper::{Clustering, Options, Pace, Plan, Scraper, Way};
-use crate::scraping::{Common, Spec, SpecError};
 use alloy_component::Target;
 use alloy_component::{
     Component, Context, ExportType, Health, MadeOf, MetricsReceiver, Outlet, SharedTarget, Watcher,
 };
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Page;
+use alloy_scraping::scraper::{Clustering, Options, Pace, Plan, Scraper, Way};
+use alloy_scraping::{Common, Spec, SpecError};
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -35,7 +35,7 @@ use alloy_component::http_client::HttpClient;
 use alloy_component::ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
 use alloy_formats::telemetry::{Page, Profile, ProfileBatch, ProfileContent};
-use alloy_prometheus::scraping::{Slots, now_ms};
+use alloy_scraping::{Slots, now_ms};
 
 /// The `pyroscope.scrape` component.
 pub struct Scrape {

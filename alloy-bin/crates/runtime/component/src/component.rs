@@ -9,8 +9,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use crate::ownership::Ownership;
-use crate::relabel::Rules;
 use crate::{SharedTarget, Watcher};
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
@@ -18,6 +16,8 @@ use alloy_config::{
     Argument, AskedBody, Decode, Object, Scope, Value, asked, check_block, decode_block, shown_arguments,
 };
 use alloy_formats::telemetry::Page;
+use alloy_ownership::Ownership;
+use alloy_relabel::Rules;
 
 use super::changes::Changes;
 use super::values::{self, ExportType};

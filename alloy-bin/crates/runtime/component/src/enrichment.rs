@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use async_trait::async_trait;
 
-use crate::relabel::LabelSet;
 use crate::{ConsumeError, Consumer, Current, Fanout, SharedTarget, Target, Unfinished};
 use alloy_config::Body;
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, ProfileBatch};
+use alloy_relabel::LabelSet;
 
 /// Finds the target that belongs to a series or a stream, and adds the target's labels.
 #[derive(Default)]

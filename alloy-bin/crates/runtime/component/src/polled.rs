@@ -9,12 +9,12 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use alloy_config::{Body, Decode, Secret, Value};
+use alloy_config::{Decode, Secret, Value};
 use alloy_formats::telemetry::Page;
 
-use super::clock::now_s;
 use super::component::{Component, Context, Exports, Health};
 use super::values::ExportType;
+use alloy_system::now_s;
 
 /// A place from which a value is read.
 ///
@@ -134,15 +134,6 @@ impl<S: Source> Polled<S> {
             }
         }
     }
-}
-
-/// Reads a duration that must be above zero.
-pub fn positive(body: &mut Body<'_>, name: &str, default: Duration) -> Duration {
-    let duration = body.optional(name, default);
-    if duration.is_zero() {
-        body.error_at(name, format!("{name} must be above zero"));
-    }
-    duration
 }
 
 /// Returns a text as the value that `is_secret` asks for.

@@ -11,8 +11,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
 
-use crate::{Fanout, now_s, storage};
+use crate::Fanout;
 use alloy_formats::telemetry::LogBatch;
+use alloy_system::{now_s, storage};
 
 const FILE: &str = "positions.json";
 

@@ -13,10 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::ownership::{Keeper, Sharing};
 use crate::positions::Saved;
 use crate::{ConsumeError, Context, Fanout, Health, finished};
 use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_ownership::{Keeper, Sharing};
 
 /// The interval at which changed positions are saved. After a crash, at most the lines of this time are read again, with
 /// the same timestamps.

@@ -2,16 +2,21 @@
 //! component sends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use async_trait::async_trait;
 
-#[cfg(feature = "otelcol")]
-use crate::TEXT_MAX;
-use crate::{ConsumeError, Consumer, Fanout, Item, MetricsReceiver, Watcher};
+use crate::{ConsumeError, Consumer, Fanout, Item, MetricsReceiver, TEXT_MAX, Watcher};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
-#[cfg(feature = "otelcol")]
-use alloy_otlp::print_start_of_otlp;
+
+static OTLP_PRINTER: OnceLock<fn(&OtlpBatch, usize) -> String> = OnceLock::new();
+
+/// Sets the function that prints the first bytes of an OTLP message for watchers. Without one, they see only the
+/// number of items and the size. The program passes it in, so that this crate and its users need no OTLP decoder.
+/// Only the first call has an effect.
+pub fn set_otlp_printer(print: fn(&OtlpBatch, usize) -> String) {
+    OTLP_PRINTER.get_or_init(|| print);
+}
 
 /// The tap of one receiver. Without watchers, it costs one load of a flag per batch.
 #[derive(Default)]
@@ -127,13 +132,10 @@ impl Shown for ProfileBatch {
 
 impl Shown for OtlpBatch {
     fn show(&self, watcher: &Watcher) {
-        // Such batches exist only with this feature.
-        #[cfg(feature = "otelcol")]
         watcher.offer(|| {
             let labels = format!("{} items, {} bytes", self.items, self.body.len());
-            Item::new(self.signal.name(), None, labels, print_start_of_otlp(self, TEXT_MAX))
+            let text = OTLP_PRINTER.get().map(|print| print(self, TEXT_MAX)).unwrap_or_default();
+            Item::new(self.signal.name(), None, labels, text)
         });
-        #[cfg(not(feature = "otelcol"))]
-        let _ = watcher;
     }
 }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::relabel::{LabelSet, Rules};
 use alloy_formats::telemetry::Labels;
+use alloy_relabel::{LabelSet, Rules};
 
 /// The most items that wait for one watcher.
 pub const ITEMS_MAX: usize = 256;

@@ -5,6 +5,7 @@
 //! | `labels.rs` | a label set in one packed, sorted allocation |
 //! | `samples.rs` | a batch of samples: one scrape of one target, with exemplars if there are any |
 //! | `lane.rs` | the lanes of series that move between the members of a cluster |
+//! | `lanes.rs` | a value for each target that sends batches |
 //! | `recurring.rs` | a batch whose series are known from an earlier one |
 //! | `native_histogram.rs` | a sample that is a whole histogram |
 //! | `metadata.rs` | type, help and unit of a family of metrics |
@@ -20,6 +21,7 @@
 mod definition;
 mod labels;
 mod lane;
+mod lanes;
 mod logs;
 mod metadata;
 mod metrics;
@@ -34,6 +36,7 @@ pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
 pub use labels::{LabelName, Labels, LabelsRef};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
+pub use lanes::Lanes;
 pub use logs::{LogBatch, LogEntry, LogStream, Origin, TENANT_LABEL};
 pub use metadata::{Metadata, MetricType};
 pub use metrics::{Collect, Histogram, Page};

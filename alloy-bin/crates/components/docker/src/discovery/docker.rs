@@ -11,7 +11,7 @@ use crate::engine::{Access, Engine, Problem};
 use alloy_component::Target;
 use alloy_component::http_client::{HttpClientOptions, escape};
 use alloy_config::{Body, Decode};
-use alloy_prometheus::discovery::{Discover, Looked, Outcome};
+use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 mod targets;
 

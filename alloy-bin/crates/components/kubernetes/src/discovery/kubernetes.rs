@@ -12,13 +12,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::kubernetes::{Api, Object, Role, Sources, Tally, Wanted};
 use alloy_component::Target;
 use alloy_component::{Component, Context, ExportType, Exports, Health, export, target_values};
 use alloy_config::Value;
 use alloy_formats::telemetry::Page;
-
-mod arguments;
+use alloy_kube_client::{Api, Object, Role, Sources, Tally, Wanted};
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);

@@ -16,13 +16,13 @@ use self::position::Position;
 use self::silence::Silence;
 use self::targets::{Container, containers};
 use super::reach::reach;
-use crate::kubernetes::{Access, Api};
 use alloy_component::Target;
 use alloy_component::ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_component::readers::{Event, Figures, Names, Readers};
 use alloy_component::{Context, Fanout, LogsReceiver, finished};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
+use alloy_kube_client::{Access, Api};
 
 mod follow;
 mod position;

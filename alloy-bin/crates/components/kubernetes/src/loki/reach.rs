@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::kubernetes::{Access, Api};
 use alloy_component::Health;
+use alloy_kube_client::{Access, Api};
 
 /// Returns the connections to the API. If the address of the API can't be determined, the component
 /// becomes unhealthy, and the function returns `None` when the arguments change or the component

@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 
 use self::podlogs::{PodLogs, Selected, targets};
 use super::container_logs::{self, ContainerLogs};
-use crate::kubernetes::{
-    Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
-};
 use crate::prometheus::operator::LabelSelector;
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, Context, ExportType, Health, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Page;
+use alloy_kube_client::{
+    Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
+};
 
 mod podlogs;
 

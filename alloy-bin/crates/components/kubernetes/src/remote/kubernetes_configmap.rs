@@ -1,8 +1,8 @@
 //! `remote.kubernetes.configmap`: exports the data of a ConfigMap.
 
 use super::object_data::{Kind, ObjectData};
-use crate::kubernetes::DataKind;
 use alloy_component::Polled;
+use alloy_kube_client::DataKind;
 
 /// The kind of object.
 #[derive(Default)]

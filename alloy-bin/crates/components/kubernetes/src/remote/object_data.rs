@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use async_trait::async_trait;
 
-use crate::kubernetes::{Access, Api, Contents, DataKind};
 use alloy_component::{ExportType, Source, positive};
 use alloy_config::{Body, Decode, Value};
+use alloy_kube_client::{Access, Api, Contents, DataKind};
 
 /// A kind of object. Each kind has its own component.
 pub trait Kind: Default + Send + Sync + 'static {

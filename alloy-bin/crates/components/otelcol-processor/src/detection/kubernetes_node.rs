@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::{Detected, Wanted};
 use crate::kubernetes_access::kubernetes_access;
 use alloy_config::{Body, Decode};
-use alloy_kubernetes::kubernetes::{Access, Api, Meta};
+use alloy_kube_client::{Access, Api, Meta};
 use alloy_otlp::AnyValue;
 
 /// The arguments of the detector.

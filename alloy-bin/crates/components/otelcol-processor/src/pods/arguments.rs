@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
-use alloy_kubernetes::kubernetes::Selection;
+use alloy_kube_client::Selection;
 use alloy_otlp::{AnyValue, Attributes, Scalar};
 
 /// The pods that are watched.

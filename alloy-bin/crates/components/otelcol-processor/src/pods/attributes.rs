@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use alloy_kubernetes::kubernetes::Pod;
+use alloy_kube_client::Pod;
 
 use super::objects::Objects;
 use super::rules::{Kind, Rules};

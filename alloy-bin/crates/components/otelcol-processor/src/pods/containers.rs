@@ -1,6 +1,6 @@
 //! The attributes of a container, for resources that belong to one.
 
-use alloy_kubernetes::kubernetes::{ContainerStatus, Pod};
+use alloy_kube_client::{ContainerStatus, Pod};
 use alloy_otlp::{AnyValue, Attributes, Scalar};
 
 use super::rules::Rules;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use alloy_kubernetes::kubernetes::Pod;
+use alloy_kube_client::Pod;
 use alloy_otlp::{AnyValue, Attributes};
 
 use super::arguments::{Association, Source};

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::arguments::Filter;
 use super::rules::{Kind, Rules};
-use alloy_kubernetes::kubernetes::{Access, Api, Meta, Namespace, Node, Object, Pod, Selection, Store};
+use alloy_kube_client::{Access, Api, Meta, Namespace, Node, Object, Pod, Selection, Store};
 
 /// Declares a kind of object of which only the metadata is used.
 macro_rules! owner {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::resolver::Trouble;
 use alloy_config::{Body, Decode};
-use alloy_kubernetes::kubernetes::{Access, Api, Meta, Object, Selection, null_is_empty};
+use alloy_kube_client::{Access, Api, Meta, Object, Selection, null_is_empty};
 
 /// The block `kubernetes`.
 #[derive(Debug, Clone, PartialEq)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use alloy_component::{SharedTarget, Target};
 use alloy_config::{Body, ByteSize, Decode, Value, meaningless};
 use alloy_go_compat::regex::go_regex;
-use alloy_loki::followed_files::{self, Decompression, FileMatch, FileWatch, OnPositionsFileError};
-use alloy_loki::tailing::{Encoding, Format, Limits};
+use alloy_tailing::followed_files::{self, Decompression, FileMatch, FileWatch, OnPositionsFileError};
+use alloy_tailing::{Encoding, Format, Limits};
 
 use super::evaluate::Template;
 use super::lines::{FileAttributes, Multiline, Reader, Settings};

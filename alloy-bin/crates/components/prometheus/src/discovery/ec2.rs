@@ -12,11 +12,11 @@ use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::kept_client::KeptClient;
-use super::refreshed::{Discover, Looked, Outcome};
 use alloy_component::Target;
 use alloy_component::http_client::{AwsOptions, HttpClient, HttpClientOptions, escape, parse_url, read};
 use alloy_config::{Body, Decode};
+use alloy_scraping::discovery::KeptClient;
+use alloy_scraping::discovery::{Discover, Looked, Outcome};
 use instances::{Answer, Zones, error_text};
 
 /// The version of the EC2 API.

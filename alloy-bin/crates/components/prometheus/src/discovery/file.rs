@@ -10,12 +10,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 
-use super::groups::{self, BYTES_MAX, Format};
-use super::refreshed::{Discover, Figures, Looked, Outcome};
 use alloy_component::Target;
 use alloy_component::files::Pattern;
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Page;
+use alloy_scraping::discovery::groups::{self, BYTES_MAX, Format};
+use alloy_scraping::discovery::{Discover, Figures, Looked, Outcome};
 
 /// The interval of the checks for changed files. Polling works on every file system.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

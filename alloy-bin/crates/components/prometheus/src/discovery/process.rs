@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::refreshed::{Discover, Looked, Outcome};
 use alloy_component::{SharedTarget, Target, positive};
 use alloy_config::{Body, Decode};
+use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 /// The folder with the processes.
 const PROC: &str = "/proc";

@@ -20,7 +20,7 @@ use super::push::{self, Series};
 use crate::request::{INGEST, PROTOBUF, PUSH};
 use alloy_component::{Current, Fanout, Health};
 use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent};
-use alloy_prometheus::scraping::now_ms;
+use alloy_scraping::now_ms;
 use alloy_server::{Refusal, RequestFigures, Room, receive};
 
 /// The maximum size of a body, before and after decompression. Pyroscope takes profiles of 4 MiB

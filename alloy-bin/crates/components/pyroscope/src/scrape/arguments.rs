@@ -6,7 +6,7 @@ use std::time::Duration;
 use alloy_component::http_client::HttpClientOptions;
 use alloy_component::{ProfilesReceiver, SharedTarget};
 use alloy_config::{Body, Decode, format_duration};
-use alloy_prometheus::scraper::Clustering;
+use alloy_scraping::scraper::Clustering;
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -7,7 +7,7 @@ use http::Uri;
 use super::arguments::Options;
 use alloy_component::Target;
 use alloy_formats::telemetry::Labels;
-use alloy_prometheus::scraping::{Common, Spec};
+use alloy_scraping::{Common, Spec};
 
 /// A type of profile that is fetched from a target again and again.
 #[derive(Debug, Clone, PartialEq)]

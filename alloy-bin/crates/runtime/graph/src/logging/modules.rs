@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 23] = [
+const CRATES: [&str; 30] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
@@ -15,23 +15,30 @@ const CRATES: [&str; 23] = [
     "alloy_formats",
     "alloy_go_compat",
     "alloy_graph",
+    "alloy_http",
+    "alloy_kube_client",
     "alloy_kubernetes",
     "alloy_loki",
     "alloy_otelcol",
     "alloy_otlp",
     "alloy_ottl",
+    "alloy_ownership",
     "alloy_process",
     "alloy_processors",
     "alloy_prometheus",
     "alloy_pyroscope",
+    "alloy_relabel",
+    "alloy_scraping",
     "alloy_server",
     "alloy_syslog",
+    "alloy_system",
+    "alloy_tailing",
     "alloy_template",
     "alloy_traces",
 ];
 
-/// The paths that `alloy_bin` re-exports, with the paths of their code. For each name, the longest
-/// matching path is used.
+/// The paths that `alloy_bin` re-exports, with the released paths of their code. For each name, the
+/// longest matching path is used.
 const REEXPORTS: &[(&str, &[&str])] = &[
     ("alloy_bin", &CRATES),
     (
@@ -85,19 +92,53 @@ const REEXPORTS: &[(&str, &[&str])] = &[
     ("alloy_bin::telemetry", &["alloy_formats::telemetry"]),
 ];
 
+/// The released paths of code that is defined somewhere else, with the paths of that code. A module comes
+/// after the module that contains it.
+const MOVED: &[(&str, &str)] = &[
+    ("alloy_component::http_client", "alloy_http"),
+    ("alloy_component::open_files", "alloy_system::open_files"),
+    ("alloy_component::ownership", "alloy_ownership"),
+    ("alloy_component::relabel", "alloy_relabel"),
+    ("alloy_component::storage", "alloy_system::storage"),
+    ("alloy_kubernetes::kubernetes", "alloy_kube_client"),
+    ("alloy_loki::tailing", "alloy_tailing"),
+    ("alloy_loki::followed_files", "alloy_tailing::followed_files"),
+    ("alloy_prometheus::scraping", "alloy_scraping"),
+    ("alloy_prometheus::discovery", "alloy_scraping::discovery"),
+    ("alloy_prometheus::scraper", "alloy_scraping::scraper"),
+];
+
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths
 /// fit, the longer one counts. A name in `chosen` also covers the modules below it.
 pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(String, L)> {
     let mut levels = Vec::new();
     for (path, code) in REEXPORTS {
-        let covering = chosen.iter().filter(|(name, _)| behind(path, name).is_some());
-        let level = covering.max_by_key(|(name, _)| name.len()).map_or(default, |(_, level)| *level);
+        let level = covering(chosen, path).unwrap_or(default);
         levels.extend(code.iter().map(|code| ((*code).to_owned(), level)));
     }
     for (name, level) in chosen.iter().filter(|(name, _)| !REEXPORTS.iter().any(|(path, _)| path == name)) {
         levels.extend(code_paths(name).into_iter().map(|path| (path, *level)));
     }
-    levels
+    let released: BTreeMap<String, L> = levels.into_iter().collect();
+    let mut levels = released.clone();
+    for (old, new) in MOVED {
+        // A name of the code itself has priority over its released path.
+        if let Some(level) = covering(chosen, new).or(covering(&released, old)) {
+            levels.insert((*new).to_owned(), level);
+        }
+        for (path, level) in &released {
+            if let Some(rest) = behind(path, old).filter(|rest| !rest.is_empty()) {
+                levels.entry(format!("{new}{rest}")).or_insert(*level);
+            }
+        }
+    }
+    levels.into_iter().collect()
+}
+
+/// The level of the longest name that is this path or a module above it.
+fn covering<L: Copy>(levels: &BTreeMap<String, L>, path: &str) -> Option<L> {
+    let above = levels.iter().filter(|(name, _)| behind(path, name).is_some());
+    above.max_by_key(|(name, _)| name.len()).map(|(_, level)| *level)
 }
 
 /// The part of a module's path behind the path of a module above it; empty if they are the same.
@@ -123,10 +164,12 @@ mod tests {
     /// The level that counts for code at this path.
     fn level_of(chosen: &[(&str, u8)], code: &str) -> Option<u8> {
         let chosen = chosen.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect();
-        // A later entry of the same path replaces an earlier one, as in the filter.
-        let levels: BTreeMap<String, u8> = levels(0, &chosen).into_iter().collect();
-        let fitting = levels.into_iter().filter(|(path, _)| behind(code, path).is_some());
-        fitting.max_by_key(|(path, _)| path.len()).map(|(_, level)| level)
+        covering(&levels(0, &chosen).into_iter().collect(), code)
+    }
+
+    #[track_caller]
+    fn check(chosen: &[(&str, u8)], code: &str, expected: u8) {
+        assert_eq!(level_of(chosen, code), Some(expected), "{chosen:?} {code}");
     }
 
     #[test]
@@ -146,23 +189,39 @@ mod tests {
 
     #[test]
     fn a_name_covers_its_module_and_those_below_it() {
-        let check = |chosen: &[(&str, u8)], code: &str, expected: u8| {
-            assert_eq!(level_of(chosen, code), Some(expected), "{chosen:?} {code}");
-        };
         check(&[], "alloy_loki::write", 0);
-        check(&[("alloy_bin", 1)], "alloy_loki::tailing::tail", 1);
+        check(&[("alloy_bin", 1)], "alloy_tailing::tail", 1);
         check(&[("alloy_bin", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::cli", 0);
         check(&[("alloy_bin::outbox", 1)], "alloy_delivery::lane", 1);
         check(&[("alloy_bin::outbox", 1), ("alloy_bin::outbox::lane", 2)], "alloy_delivery::lane", 2);
         check(&[("alloy_bin::components", 1)], "alloy_loki::local::file_match", 1);
-        check(&[("alloy_bin::components", 1)], "alloy_loki::tailing", 0);
+        check(&[("alloy_bin::components", 1)], "alloy_tailing", 0);
         // The crates of the graph hold modules that have names of their own.
         check(&[("alloy_bin::graph", 1)], "alloy_graph::running", 1);
         check(&[("alloy_bin::graph", 1)], "alloy_graph::logging::repeats", 0);
-        check(&[("alloy_bin::graph", 1)], "alloy_component::ownership", 0);
+        check(&[("alloy_bin::graph", 1)], "alloy_ownership", 0);
         check(&[("alloy_cluster", 1)], "alloy_cluster", 1);
         assert_eq!(level_of(&[], "hyper"), None);
+    }
+
+    #[test]
+    fn released_names_reach_code_in_other_crates() {
+        check(&[("alloy_bin::tailing", 1)], "alloy_tailing::tail", 1);
+        check(&[("alloy_loki::tailing", 1)], "alloy_tailing::tail", 1);
+        check(&[("alloy_loki::tailing", 1)], "alloy_tailing::followed_files", 0);
+        check(&[("alloy_loki::tailing::pool", 1)], "alloy_tailing::pool::sweep", 1);
+        check(&[("alloy_loki::tailing::pool", 1)], "alloy_tailing::tail", 0);
+        check(&[("alloy_bin::components::loki", 1)], "alloy_tailing::followed_files", 1);
+        check(&[("alloy_bin::scraping::target", 1)], "alloy_scraping::target", 1);
+        check(&[("alloy_bin::scraping", 1)], "alloy_scraping::scraper", 0);
+        check(&[("alloy_bin::components::discovery", 1)], "alloy_scraping::discovery::refreshed", 1);
+        check(&[("alloy_bin::graph", 1)], "alloy_system::storage", 1);
+        check(&[("alloy_bin::http_client", 1)], "alloy_http::oauth2", 1);
+        check(&[("alloy_bin::kubernetes", 1)], "alloy_kube_client::watcher", 1);
+        // The name of the crate itself covers all of it.
+        check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);
+        check(&[("alloy_bin::ownership", 1), ("alloy_ownership", 2)], "alloy_ownership::shard", 2);
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::kubernetes::{Meta, Object};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_kube_client::{Meta, Object};
 
 /// The format of the lines and labels.
 #[derive(Debug, Clone, PartialEq)]

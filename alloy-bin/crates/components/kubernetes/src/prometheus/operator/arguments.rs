@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::{Map, Value as Json};
 
 use super::monitor::{Kind, Monitors, Requirement, Selector};
-use crate::kubernetes::{Access, Role};
 use alloy_component::MetricsReceiver;
 use alloy_component::relabel::Rules;
 use alloy_config::{Body, ConversionError, Decode, Value};
-use alloy_prometheus::scraper::{Clustering, duration};
+use alloy_kube_client::{Access, Role};
+use alloy_scraping::scraper::{Clustering, duration};
 
 /// The arguments of a component.
 pub struct Arguments<M> {

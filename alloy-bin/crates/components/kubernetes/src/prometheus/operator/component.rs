@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::arguments::Arguments;
 use super::monitor::Monitors;
 use super::state::State;
-use crate::kubernetes::Api;
 use alloy_component::{Component, Context, Current, ExportType, Health};
 use alloy_formats::telemetry::Page;
-use alloy_prometheus::scraper::Scraper;
+use alloy_kube_client::Api;
+use alloy_scraping::scraper::Scraper;
 
 /// The time during which changes are collected before they are processed together.
 const COLLECT: Duration = Duration::from_millis(500);

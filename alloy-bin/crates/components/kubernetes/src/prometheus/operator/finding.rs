@@ -7,12 +7,10 @@ use serde_json::{Map, Value as Json};
 
 use super::fields::Fields;
 use super::monitor::Selector;
-use crate::kubernetes::{Meta, Role, Wanted};
 use alloy_component::Target;
 use alloy_config::decode_foreign;
-use alloy_prometheus::discovery::Listing;
-use alloy_prometheus::discovery::dns::{self, Dns};
-use alloy_prometheus::discovery::http::{self, Http};
+use alloy_kube_client::{Meta, Role, Wanted};
+use alloy_scraping::discovery::{Listing, dns, http};
 
 /// The way in which a job finds its targets.
 #[derive(Clone)]
@@ -68,9 +66,9 @@ impl Polled {
     pub(super) fn start(&self, changed: impl Fn() + Send + 'static) -> Result<Listing, String> {
         let listing = match self.kind {
             PolledKind::Http => decode_foreign(&self.config, &super::job::MAPS)
-                .map(|arguments| Listing::start::<Http>(arguments, changed)),
+                .map(|arguments| http::listing(arguments, changed)),
             PolledKind::Dns => {
-                decode_foreign(&self.config, &[]).map(|arguments| Listing::start::<Dns>(arguments, changed))
+                decode_foreign(&self.config, &[]).map(|arguments| dns::listing(arguments, changed))
             }
         };
         listing.map_err(|problems| problems.join("; "))

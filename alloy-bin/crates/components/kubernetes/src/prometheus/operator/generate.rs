@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json, json};
 use super::credentials::Reader;
 use super::fields::Fields;
 use super::monitor::Kind;
-use crate::kubernetes::{Meta, Role, sanitized};
+use alloy_kube_client::{Meta, Role, sanitized};
 
 /// The settings of a monitor that apply to all its endpoints.
 pub(super) struct Common {

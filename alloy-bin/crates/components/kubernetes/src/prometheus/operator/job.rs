@@ -16,8 +16,8 @@ use super::{generate, probe, scrape_config};
 use alloy_component::Target;
 use alloy_component::relabel::{LabelSet, Rules};
 use alloy_config::{Body, Decode, decode_foreign};
-use alloy_prometheus::scraper::{Options, Pace, duration};
-use alloy_prometheus::scraping::{SeriesRules, Spec};
+use alloy_scraping::scraper::{Options, Pace, duration};
+use alloy_scraping::{SeriesRules, Spec};
 
 /// The job for one endpoint of a monitor, or for one origin of targets.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::fields::Fields;
-use crate::kubernetes::{Meta, Object};
+use alloy_kube_client::{Meta, Object};
 
 /// A kind of monitor. Each kind has its own component.
 pub trait Monitors: PartialEq + Send + Sync + 'static {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::finding::{Finding, Polled, Selection};
 use super::job::Job;
-use crate::kubernetes::{Access, Api, Attach, Namespaces, Role, Sources, Wanted};
 use alloy_component::Target;
-use alloy_prometheus::discovery::Listing;
+use alloy_kube_client::{Access, Api, Attach, Namespaces, Role, Sources, Wanted};
+use alloy_scraping::discovery::Listing;
 
 /// The maximum number of namespaces that are watched individually. If jobs select from more, the
 /// whole cluster is watched, provided that monitors are read in all namespaces. An API server

@@ -10,7 +10,7 @@ use super::fields::Fields;
 use super::finding::{Finding, Selection, listed, namespaces};
 use super::generate::{first_rule, limits, relabelings, scheme, texts};
 use super::monitor::Selector;
-use crate::kubernetes::{Meta, Role};
+use alloy_kube_client::{Meta, Role};
 
 /// The path of a prober if the Probe has none, which is the default of the resource definition.
 const PATH: &str = "/probe";

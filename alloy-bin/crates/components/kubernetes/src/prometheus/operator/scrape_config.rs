@@ -11,8 +11,8 @@ use super::fields::Fields;
 use super::finding::{Finding, Polled, PolledKind, listed};
 use super::generate::{first_rule, limits, relabelings, scheme, texts};
 use super::job::{MAPS, understood_connection};
-use crate::kubernetes::{Access, Meta, Wanted};
 use alloy_config::decode_foreign;
+use alloy_kube_client::{Access, Meta, Wanted};
 
 /// The settings of a ScrapeConfig that all its jobs have.
 pub(super) struct Common {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::kubernetes::{Api, Contents, DataKind, Problem};
 use alloy_config::Secret;
+use alloy_kube_client::{Api, Contents, DataKind, Problem};
 
 /// The time after which an existing object is read again, and the time after which a missing one
 /// is.
@@ -164,7 +164,7 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::*;
-    use crate::kubernetes::Access;
+    use alloy_kube_client::Access;
     use alloy_testing::Scripted;
 
     #[tokio::test]

@@ -10,11 +10,11 @@ use super::job::{Job, Made, jobs};
 use super::monitor::{Monitor, Monitors};
 use super::places::Places;
 use super::secrets::Secrets;
-use crate::kubernetes::{Api, Selection, Store};
 use alloy_component::Fanout;
 use alloy_formats::telemetry::SampleBatch;
-use alloy_prometheus::scraper::{Pace, Plan, Way};
-use alloy_prometheus::scraping::Spec;
+use alloy_kube_client::{Api, Selection, Store};
+use alloy_scraping::Spec;
+use alloy_scraping::scraper::{Pace, Plan, Way};
 
 /// The current state of a component.
 pub(super) struct State<M: Monitors> {

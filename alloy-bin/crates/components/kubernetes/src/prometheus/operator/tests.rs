@@ -13,7 +13,6 @@ use super::job::{Made, jobs};
 use super::monitor::{Kind, Monitor, Selector};
 use super::secrets::Secrets;
 use super::*;
-use crate::kubernetes::{Access, Meta, Role};
 use crate::prometheus::operator_podmonitors::PodMonitors;
 use crate::prometheus::operator_probes::Probes;
 use crate::prometheus::operator_scrapeconfigs::ScrapeConfigs;
@@ -21,7 +20,8 @@ use crate::prometheus::operator_servicemonitors::ServiceMonitors;
 use alloy_component::Target;
 use alloy_component::relabel::Rules;
 use alloy_config::decode_foreign;
-use alloy_prometheus::scraper::duration;
+use alloy_kube_client::{Access, Meta, Role};
+use alloy_scraping::scraper::duration;
 
 /// The configuration of a job, and the way to its targets.
 type Generated = Result<(Map<String, Json>, Finding), String>;
@@ -206,7 +206,7 @@ fn a_prober_is_asked_about_each_address_of_a_probe() {
     let labels = |address: &str| {
         let pairs = [("instance", address), ("job", "probed"), ("namespace", "shop"), ("team", "web")];
         let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        format!("{:?}", alloy_prometheus::scraping::TargetLabels::new(pairs))
+        format!("{:?}", alloy_scraping::TargetLabels::new(pairs))
     };
     let expected = [
         (url("b%3A80"), labels("b:80")),
@@ -307,9 +307,8 @@ fn targets_are_made_as_prometheus_makes_them() {
         ("pod", "web"),
         ("service", "front"),
     ];
-    let expected = alloy_prometheus::scraping::TargetLabels::new(
-        expected.map(|(name, value)| (name.to_owned(), value.to_owned())),
-    );
+    let expected =
+        alloy_scraping::TargetLabels::new(expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
     assert_eq!(spec.labels, expected);
 }
 

@@ -1,0 +1,30 @@
+//! Relabelling, with exactly the same results as Prometheus.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `rules.rs` | a `rule` block: its arguments, their invalid combinations, and its effect |
+//! | `label_set.rs` | a set of labels that rules work on |
+//! | `pattern.rs` | a regular expression in Go's syntax, anchored at both ends |
+//! | `explained.rs` | the effect of each rule on one set of labels, for status pages |
+//! | `series_cache.rs` | the result for each series, so that the rules run only once per series |
+//! | `known_series.rs` | batches with the series of an earlier one |
+//!
+//! Source: <https://prometheus.io/docs/prometheus/latest/configuration/configuration/#relabel_config>.
+//! Invariant: this crate depends on no component and no async runtime.
+#![forbid(unsafe_code)]
+
+mod explained;
+mod known_series;
+mod label_set;
+mod pattern;
+mod rules;
+mod series_cache;
+
+pub use alloy_go_compat::regex::go_regex;
+pub use explained::{Explained, Labels, Step};
+pub use label_set::LabelSet;
+pub use rules::Rules;
+pub use series_cache::{CacheLimit, Relabeler};
+
+#[cfg(test)]
+mod tests;

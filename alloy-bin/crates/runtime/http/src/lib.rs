@@ -1,0 +1,56 @@
+//! The HTTP client for all components that make requests, with one set of options.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `options.rs` | the options of a client: attributes and blocks that are the same for all components |
+//! | `client.rs` | the client: headers, authorization, redirects |
+//! | `aws/` | signatures for AWS, and the keys for them |
+//! | `credentials.rs` | the `Authorization` header: fixed, from a file, or a token |
+//! | `oauth2.rs` | OAuth 2 tokens by client credentials, kept until they expire |
+//! | `transport.rs` | the connection pools: plain or TLS, direct or through a proxy |
+//! | `repeat.rs` | when a request is sent again because a kept connection was closed |
+//! | `sockets.rs` | requests that only read, without TLS: waiting connections take little memory |
+//! | `stream.rs` | one connection of any type |
+//! | `names.rs` | the resolver for host names, with its own threads |
+//! | `parts.rs` | names, credentials and TLS for callers that open their connections themselves |
+//! | `tls.rs` | converts certificates and keys to a rustls configuration |
+//! | `authorities.rs` | the certificates of a `ca_file`, and the verification of peers; used by servers, too |
+//! | `polled_url.rs` | a URL whose text is fetched repeatedly |
+//! | `in_memory.rs` | the metrics of the agent and its exporters, served without the network |
+//! | `watched.rs` | values that are built from files, and rebuilt when the files change |
+//!
+//! Secrets are never printed: they are stored as [`Secret`](alloy_config::Secret) and sent as
+//! sensitive header values.
+#![forbid(unsafe_code)]
+
+mod authorities;
+mod aws;
+mod client;
+mod credentials;
+mod in_memory;
+mod names;
+mod oauth2;
+mod options;
+mod parts;
+mod polled_url;
+mod repeat;
+mod sockets;
+mod stream;
+mod tls;
+mod transport;
+mod watched;
+
+pub use authorities::{Authorities, CertificateNeeded};
+pub use aws::AwsOptions;
+pub use client::{HttpClient, escape, parse_url, read};
+pub use in_memory::{
+    IN_MEMORY_ADDRESS, InMemoryPage, OWN_PAGE, PageFuture, PageMaker, PageRequest, PageSource,
+    in_memory_maker, in_memory_page, make_in_memory, serve_in_memory,
+};
+pub use options::{Credentials, HttpClientOptions, OAuth2Options, Text, TlsOptions, checked_url};
+pub use parts::{ClientParts, addresses};
+pub use polled_url::PolledUrl;
+pub use tls::{certificates, private_key};
+
+#[cfg(test)]
+mod tests;

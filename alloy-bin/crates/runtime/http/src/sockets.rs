@@ -1,0 +1,218 @@
+//! Requests that only read, over HTTP/1.1 without TLS, such as most scrapes.
+//!
+//! hyper keeps buffers of some 20 KiB for each connection of its pool, and an agent has connections to tens of thousands of
+//! targets. Here a connection that waits for the next request is only a socket.
+
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context as Turn, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use bytes::Bytes;
+use http::uri::{Authority, PathAndQuery};
+use http::{HeaderValue, Request, Response, Uri, header};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{Builder, Connection};
+use hyper::rt::{Read, ReadBuf};
+
+use super::repeat::is_late;
+use super::stream::Stream;
+use super::transport::{HEAD_BYTES_MAX, HEADERS_MAX};
+use alloy_system::open_files;
+
+/// The time after which an unused socket is closed.
+const IDLE: Duration = Duration::from_secs(90);
+/// The part of the files that the agent may have open which waiting sockets may take. Each further one is closed after its
+/// request.
+const OPEN_FILES_PART: usize = 2;
+
+/// The number of waiting sockets of all clients.
+static KEPT: AtomicUsize = AtomicUsize::new(0);
+
+/// The waiting sockets of a client, by the servers' addresses.
+#[derive(Clone, Default)]
+pub(super) struct Sockets(Arc<Mutex<Waiting>>);
+
+#[derive(Default)]
+struct Waiting {
+    sockets: HashMap<Authority, Vec<Socket>>,
+    /// True while a task closes unused sockets.
+    is_looked_after: bool,
+}
+
+/// A waiting socket.
+struct Socket {
+    stream: Stream,
+    since: Instant,
+    _kept: Kept,
+}
+
+/// A part of [`KEPT`], until it is dropped.
+struct Kept;
+
+impl Kept {
+    /// Returns `None` if the waiting sockets take enough of the files that the agent may have open.
+    fn one_more() -> Option<Self> {
+        static MOST: LazyLock<usize> = LazyLock::new(|| open_files::limit() / OPEN_FILES_PART);
+        let (before, kept) = (KEPT.fetch_add(1, Ordering::Relaxed), Kept);
+        (before < *MOST).then_some(kept)
+    }
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        KEPT.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The reason is the source, so that callers find the kind of an error of the system.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot connect")]
+struct CannotConnect(#[source] BoxError);
+
+impl Sockets {
+    /// Sends the request that `make` creates for this URL, and returns the head of the response. `connect` opens a connection
+    /// if none is waiting, or if the server has closed those that are.
+    pub(super) async fn send<E: Into<BoxError>>(
+        &self,
+        uri: Uri,
+        make: impl Fn() -> Request<Full<Bytes>>,
+        connect: impl AsyncFnOnce(Uri) -> Result<Stream, E>,
+    ) -> anyhow::Result<Response<Incoming>> {
+        let server = uri.authority().context("the URL has no host")?;
+        while let Some(stream) = self.take(server) {
+            if let Ok(response) = self.exchange(server, stream, make()).await
+                && !is_late(&response)
+            {
+                return Ok(response);
+            }
+        }
+        let stream = connect(uri.clone()).await.map_err(|error| CannotConnect(error.into()))?;
+        self.exchange(server, stream, make()).await
+    }
+
+    /// Sends the request. The socket waits for the next one when the response is read.
+    async fn exchange(
+        &self,
+        server: &Authority,
+        stream: Stream,
+        mut request: Request<Full<Bytes>>,
+    ) -> anyhow::Result<Response<Incoming>> {
+        address(&mut request, stream.is_proxied())?;
+        let mut builder = Builder::new();
+        // Some devices and scripts write headers by hand. Go and curl accept these headers, too.
+        builder
+            .max_buf_size(HEAD_BYTES_MAX)
+            .max_headers(HEADERS_MAX)
+            .ignore_invalid_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .allow_obsolete_multiline_headers_in_responses(true);
+        let (mut sender, mut connection) = builder.handshake(stream).await?;
+        let response = {
+            let mut response = pin!(sender.send_request(request));
+            let mut is_open = true;
+            poll_fn(|turn| {
+                is_open = is_open && connection.poll_without_shutdown(turn).is_pending();
+                match response.as_mut().poll(turn) {
+                    // Nothing more can come.
+                    Poll::Pending if !is_open => Poll::Ready(None),
+                    response => response.map(Some),
+                }
+            })
+            .await
+        };
+        let response = response.context("the connection was closed before the answer")??;
+        let (sockets, server) = (self.clone(), server.clone());
+        tokio::spawn(async move {
+            let is_free = poll_fn(|turn| match connection.poll_without_shutdown(turn) {
+                Poll::Ready(_) => Poll::Ready(false),
+                Poll::Pending => sender.poll_ready(turn).map(|ready| ready.is_ok()),
+            });
+            if is_free.await {
+                sockets.keep(server, connection);
+            }
+        });
+        Ok(response)
+    }
+
+    /// Removes and returns a socket that the server has not closed.
+    fn take(&self, server: &Authority) -> Option<Stream> {
+        loop {
+            let mut socket = {
+                let mut waiting = self.lock();
+                let sockets = waiting.sockets.get_mut(server)?;
+                let socket = sockets.pop();
+                if sockets.is_empty() {
+                    waiting.sockets.remove(server);
+                }
+                socket?
+            };
+            if is_quiet(&mut socket.stream) {
+                return Some(socket.stream);
+            }
+        }
+    }
+
+    /// Keeps the socket of a connection whose response is read.
+    fn keep(&self, server: Authority, connection: Connection<Stream, Full<Bytes>>) {
+        let parts = connection.into_parts();
+        let Some(kept) = Kept::one_more().filter(|_| parts.read_buf.is_empty()) else { return };
+        let socket = Socket { stream: parts.io, since: Instant::now(), _kept: kept };
+        let mut waiting = self.lock();
+        waiting.sockets.entry(server).or_insert_with(|| Vec::with_capacity(1)).push(socket);
+        if !std::mem::replace(&mut waiting.is_looked_after, true) {
+            tokio::spawn(close_unused(Arc::downgrade(&self.0)));
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Closes sockets that are not used any more, until none is waiting.
+async fn close_unused(waiting: Weak<Mutex<Waiting>>) {
+    loop {
+        tokio::time::sleep(IDLE / 3).await;
+        let Some(waiting) = waiting.upgrade() else { return };
+        let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        waiting.sockets.retain(|_, sockets| {
+            sockets.retain_mut(|socket| socket.since.elapsed() < IDLE && is_quiet(&mut socket.stream));
+            !sockets.is_empty()
+        });
+        if waiting.sockets.is_empty() {
+            waiting.is_looked_after = false;
+            return;
+        }
+    }
+}
+
+/// True if the server has neither closed the connection nor sent anything without being asked.
+fn is_quiet(stream: &mut Stream) -> bool {
+    let mut byte = [0];
+    let mut buffer = ReadBuf::new(&mut byte);
+    Pin::new(stream).poll_read(&mut Turn::from_waker(Waker::noop()), buffer.unfilled()).is_pending()
+}
+
+/// Adds the header `Host`, and leaves the server out of the URL, except for a proxy.
+fn address(request: &mut Request<Full<Bytes>>, is_proxied: bool) -> anyhow::Result<()> {
+    let uri = request.uri();
+    let host = uri.host().context("the URL has no host")?;
+    let host = match uri.port_u16().filter(|port| *port != 80) {
+        Some(port) => HeaderValue::try_from(format!("{host}:{port}"))?,
+        None => HeaderValue::try_from(host)?,
+    };
+    let path = uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
+    request.headers_mut().entry(header::HOST).or_insert(host);
+    if !is_proxied {
+        *request.uri_mut() = path.into();
+    }
+    Ok(())
+}

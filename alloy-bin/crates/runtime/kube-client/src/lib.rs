@@ -1,0 +1,39 @@
+//! Access to a Kubernetes API. Components that use the same objects share one list and watch.
+//!
+//! | file | purpose |
+//! | --- | --- |
+//! | `access.rs` | the server's address and the credentials: from the pod, a kubeconfig file, or the configuration |
+//! | `kubeconfig.rs` | a kubeconfig file -> options of an HTTP client |
+//! | `api.rs` | requests; the connections and stores that components share |
+//! | `contents.rs` | the data in Secrets and ConfigMaps |
+//! | `object.rs` | the metadata of objects, and their URLs |
+//! | `watcher.rs` | list and watch as one endless sequence of changes |
+//! | `store.rs` | the objects of one selection, kept up to date by a watcher |
+//! | `targets/` | objects -> targets, as in Prometheus' discovery |
+//!
+//! Objects are decoded to structs that contain only the fields that are used. Changes in other
+//! fields are ignored.
+#![forbid(unsafe_code)]
+
+mod access;
+mod api;
+mod contents;
+mod kubeconfig;
+mod object;
+mod store;
+mod targets;
+mod watcher;
+
+pub use access::Access;
+pub use api::{Api, Lines, Problem};
+pub use contents::{Contents, DataKind};
+pub use object::{Meta, Object, Selection, null_is_empty};
+pub use store::{Store, Tally};
+pub use targets::{
+    Attach, Container, ContainerStatus, Namespace, Namespaces, Node, Pod, PodSpec, PodStatus, Role, Selector,
+    Sources, Stores, Wanted, sanitized,
+};
+pub use watcher::{Backoff, Change, Watcher};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,67 @@
+//! The distribution of targets and files over the cluster: the owner of each key, and the keys that
+//! a component has to start and to stop.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `service.rs` | `Ownership`: this agent's part in the cluster; passes views, messages and timeouts to the shards |
+//! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
+//! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
+//! | `readiness.rs` | a member waits for its discovery before it takes its share |
+//! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
+//! | `facts.rs` | the last activity and error of each key, which any member can ask for |
+//! | `history.rs` | the latest changes in the cluster |
+//! | `simulation.rs` | which keys would move if members joined or left |
+//! | `intents.rs` | the batches of shared files that are in transit, and their owners: the logic without I/O |
+//! | `tenures.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
+//! | `log_shard.rs` | `LogShard`: the shard of shared logs, whose positions survive a restart of all members and new labels |
+//! | `relay.rs` | passes data to the members that own it |
+//! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
+//! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
+//! | `flags.rs` | the cluster's command-line flags |
+//! | `cluster.rs` | the start of the cluster membership from the flags |
+//! | `keys.rs` | the keys that encrypt messages between members, from a file that may change |
+//! | `last_view.rs` | the members that this node saw last, saved for the next start |
+//! | `figures.rs` | the cluster's metrics |
+//!
+//! Invariant: no other crate of the agent uses `alloy_cluster`.
+#![forbid(unsafe_code)]
+
+mod backlogs;
+mod capability;
+mod cluster;
+mod facts;
+mod figures;
+mod flags;
+mod history;
+mod insight;
+mod intents;
+mod keys;
+mod last_view;
+mod leaving;
+mod log_shard;
+mod readiness;
+mod relay;
+mod service;
+mod shard;
+mod simulation;
+mod tenures;
+
+pub use alloy_cluster::Version;
+pub use alloy_cluster::{Backlog, BacklogStatus};
+pub use backlogs::{BACKLOG_WAIT, Destination};
+pub use capability::{KeyFault, KeyFaultKind};
+pub use cluster::{Joined, Links, start};
+pub use facts::{Fact, Known};
+pub use flags::{ClusterFlags, Profile};
+pub use history::Change;
+pub use insight::{Candidate, Explanation, Filter, Owned, Peer, Problem};
+pub use intents::Inherited;
+pub use log_shard::{BegunTenure, LogShard, OwnPositions};
+pub use relay::{REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
+pub use service::{Ownership, Sharing};
+pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
+pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, Simulation};
+pub use tenures::Tenures;
+
+#[cfg(test)]
+mod tests;

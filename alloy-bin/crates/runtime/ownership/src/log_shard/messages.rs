@@ -1,0 +1,132 @@
+//! The questions and answers of [lookups](super::lookups), and their bytes.
+//!
+//! ```text
+//! question: | 0 | round (u64) | key (u64) | source (u64) | has a position (u8) | delivered (i64) | announced (i64) ...
+//! answer:   | 1 | round (u64) | key (u64) | 0 (ask again)
+//!                                         | 1 (is read)  | other key (u64)
+//!                                         | 2 (state)    | its key (u64) | term (u64) | sequence (u64) | u32 + state ...
+//! ```
+
+use alloy_cluster::Version;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use super::saved_states::Record;
+use crate::intents::Progress;
+
+/// A question about the source of a key that is about to start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Question {
+    pub(super) key: u64,
+    pub(super) source: u64,
+    /// The progress of the state that the asking member has, if it has one.
+    pub(super) progress: Option<Progress>,
+}
+
+/// Something that a member knows about the source of a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// The member cannot answer now.
+    AskAgain,
+    /// The member reads the source under this other key.
+    IsRead(u64),
+    /// The member has a state of the source.
+    State(Record),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Message {
+    Questions {
+        round: u64,
+        questions: Vec<Question>,
+    },
+    /// The findings by the key that was asked about. Most keys have none.
+    Answer {
+        round: u64,
+        findings: Vec<(u64, Finding)>,
+    },
+}
+
+impl Message {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        match self {
+            Message::Questions { round, questions } => {
+                out.put_u8(0);
+                out.put_u64_le(*round);
+                for Question { key, source, progress } in questions {
+                    out.put_u64_le(*key);
+                    out.put_u64_le(*source);
+                    out.put_u8(u8::from(progress.is_some()));
+                    out.put_i64_le(progress.map_or(0, |progress| progress.delivered_ns));
+                    out.put_i64_le(progress.map_or(0, |progress| progress.announced_ns));
+                }
+            }
+            Message::Answer { round, findings } => {
+                out.put_u8(1);
+                out.put_u64_le(*round);
+                for (key, finding) in findings {
+                    out.put_u64_le(*key);
+                    put_finding(&mut out, finding);
+                }
+            }
+        }
+        out.freeze()
+    }
+
+    /// Returns `None` for a message that is damaged or of an unknown kind.
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let (kind, round) = (bytes.try_get_u8().ok()?, bytes.try_get_u64_le().ok()?);
+        let (mut questions, mut findings) = (Vec::new(), Vec::new());
+        while !bytes.is_empty() {
+            let key = bytes.try_get_u64_le().ok()?;
+            if kind == 0 {
+                let (source, has_position) = (bytes.try_get_u64_le().ok()?, bytes.try_get_u8().ok()? == 1);
+                let (delivered_ns, announced_ns) =
+                    (bytes.try_get_i64_le().ok()?, bytes.try_get_i64_le().ok()?);
+                let progress = has_position.then_some(Progress { delivered_ns, announced_ns });
+                questions.push(Question { key, source, progress });
+            } else {
+                findings.push((key, take_finding(&mut bytes)?));
+            }
+        }
+        match kind {
+            0 => Some(Message::Questions { round, questions }),
+            1 => Some(Message::Answer { round, findings }),
+            _ => None,
+        }
+    }
+}
+
+fn put_finding(out: &mut BytesMut, finding: &Finding) {
+    match finding {
+        Finding::AskAgain => out.put_u8(0),
+        Finding::IsRead(key) => {
+            out.put_u8(1);
+            out.put_u64_le(*key);
+        }
+        Finding::State(Record { key, version, state }) => {
+            out.put_u8(2);
+            out.put_u64_le(*key);
+            out.put_u64_le(version.term);
+            out.put_u64_le(version.sequence);
+            out.put_u32_le(state.len() as u32);
+            out.put_slice(state);
+        }
+    }
+}
+
+fn take_finding(bytes: &mut &[u8]) -> Option<Finding> {
+    match bytes.try_get_u8().ok()? {
+        0 => Some(Finding::AskAgain),
+        1 => Some(Finding::IsRead(bytes.try_get_u64_le().ok()?)),
+        2 => {
+            let key = bytes.try_get_u64_le().ok()?;
+            let version =
+                Version { term: bytes.try_get_u64_le().ok()?, sequence: bytes.try_get_u64_le().ok()? };
+            let length = bytes.try_get_u32_le().ok()? as usize;
+            let state = Bytes::copy_from_slice(bytes.split_off(..length)?);
+            Some(Finding::State(Record { key, version, state }))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,147 @@
+//! The targets that a way of discovery finds, for components that scrape them directly.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::refreshed::{Discover, Looked, Outcome};
+use alloy_component::Target;
+
+/// A list of targets, which is kept up to date as long as this value exists.
+pub struct Listing {
+    contents: Arc<Mutex<Contents>>,
+    _polling: DropGuard,
+}
+
+#[derive(Default)]
+struct Contents {
+    /// The last good targets of each place, and the reason if they may be out of date.
+    places: BTreeMap<String, (Vec<Target>, Option<String>)>,
+    /// A number that increases with each change of the targets. It is 0 until the first look has
+    /// ended.
+    generation: u64,
+}
+
+impl Listing {
+    /// Starts to look for targets. `changed` is called after each look with a new result.
+    pub fn start<D: Discover>(arguments: D::Arguments, changed: impl Fn() + Send + 'static) -> Self {
+        let shared = Arc::new((D::default(), Arc::new(arguments)));
+        Listing::poll(changed, move || {
+            let shared = shared.clone();
+            async move {
+                let (discover, arguments) = &*shared;
+                (discover.look(arguments).await, D::interval(arguments))
+            }
+        })
+    }
+
+    /// Calls `look` repeatedly. Its result includes the time until the next call.
+    pub(super) fn poll<F>(changed: impl Fn() + Send + 'static, look: impl Fn() -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = (Looked, Duration)> + Send,
+    {
+        let contents: Arc<Mutex<Contents>> = Arc::default();
+        let (kept, stop) = (contents.clone(), CancellationToken::new());
+        let stopped = stop.clone();
+        let polling = async move {
+            loop {
+                let (looked, interval) = look().await;
+                if lock(&kept).handle(looked) {
+                    changed();
+                }
+                tokio::time::sleep(interval).await;
+            }
+        };
+        tokio::spawn(async move { stopped.run_until_cancelled(polling).await.unwrap_or(()) });
+        Listing { contents, _polling: stop.drop_guard() }
+    }
+
+    /// Returns the targets, or `None` until the first look has ended.
+    pub fn targets(&self) -> Option<Vec<Target>> {
+        let contents = lock(&self.contents);
+        let all = contents.places.values().flat_map(|(targets, _)| targets).cloned();
+        (contents.generation > 0).then(|| all.collect())
+    }
+
+    /// Returns a number that increases with each change of the targets.
+    pub fn generation(&self) -> u64 {
+        lock(&self.contents).generation
+    }
+
+    /// Returns the reasons why targets may be out of date.
+    pub fn troubles(&self) -> Vec<String> {
+        let contents = lock(&self.contents);
+        let troubles = contents
+            .places
+            .iter()
+            .filter_map(|(place, (_, trouble))| Some(format!("{place}: {}", trouble.as_ref()?)));
+        troubles.collect()
+    }
+}
+
+fn lock(contents: &Mutex<Contents>) -> MutexGuard<'_, Contents> {
+    // The data is consistent after every step, so a poisoned lock can be used.
+    contents.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Contents {
+    /// Stores the results of a look. Returns true if they differ from the previous ones.
+    fn handle(&mut self, looked: Looked) -> bool {
+        let count = self.places.len();
+        self.places.retain(|place, _| looked.contains_key(place));
+        let (mut is_other, mut has_news) = (self.generation == 0 || self.places.len() < count, false);
+        for (place, outcome) in looked {
+            let (targets, trouble) = self.places.entry(place).or_default();
+            let (new, problem) = match outcome {
+                Outcome::Unchanged => continue,
+                Outcome::Targets(mut new) => {
+                    new.sort_unstable();
+                    new.dedup();
+                    (Some(new), None)
+                }
+                Outcome::Failed(problem) => (None, Some(problem)),
+            };
+            has_news |= *trouble != problem;
+            *trouble = problem;
+            if let Some(new) = new.filter(|new| new != targets) {
+                *targets = new;
+                is_other = true;
+            }
+        }
+        self.generation += u64::from(is_other);
+        is_other || has_news
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(address: &str) -> Target {
+        Target([("__address__".to_owned(), address.to_owned())].into())
+    }
+
+    #[test]
+    fn the_last_good_targets_of_a_place_stay_until_it_is_gone() {
+        let mut contents = Contents::default();
+        let mut check =
+            |outcomes: Vec<(&str, Outcome)>, is_news: bool, generation: u64, expected: &[&str]| {
+                let looked =
+                    outcomes.into_iter().map(|(place, outcome)| (place.to_owned(), outcome)).collect();
+                assert_eq!(contents.handle(looked), is_news);
+                let targets = contents.places.values().flat_map(|(targets, _)| targets);
+                let found: Vec<&str> = targets.filter_map(|target| target.get("__address__")).collect();
+                assert_eq!((contents.generation, found.as_slice()), (generation, expected));
+            };
+        let found = |addresses: &[&str]| Outcome::Targets(addresses.iter().map(|one| target(one)).collect());
+        let failed = || Outcome::Failed("x".to_owned());
+        check(vec![("a", failed())], true, 1, &[]);
+        check(vec![("a", found(&["2", "1", "1"])), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
+        check(vec![("a", failed()), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
+        check(vec![("a", failed()), ("b", Outcome::Unchanged)], false, 2, &["1", "2", "3"]);
+        check(vec![("a", found(&["1", "2"])), ("b", found(&["3"]))], true, 2, &["1", "2", "3"]);
+        check(vec![("b", found(&["3"]))], true, 3, &["3"]);
+    }
+}

@@ -1,0 +1,349 @@
+//! Scrapes this member's share of a component's targets in their slots, each with its own settings,
+//! and passes the samples of each page on.
+
+mod fallback;
+mod options;
+mod pace;
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use self::fallback::{Failures, Fallback};
+pub use self::options::{Clustering, Options};
+pub use self::pace::{Pace, duration};
+use crate::{Before, Ended, Fetcher, Outcome, ScrapeFigures, Series, Settings, SlotFile, Spec};
+use alloy_component::http_client::HttpClient;
+use alloy_component::ownership::{Fact, Shard, Sharing, Turn};
+use alloy_component::{ConsumeError, Context, Fanout, Removal};
+use alloy_formats::telemetry::{Page, SampleBatch};
+
+/// The targets of one component.
+pub struct Scraper {
+    id: Arc<str>,
+    sharing: Sharing,
+    slots: Arc<SlotFile>,
+    shard: Shard,
+    figures: Arc<ScrapeFigures>,
+    plan: Arc<Mutex<Arc<Plan>>>,
+    replanned: Notify,
+    /// The last slots of targets that have stopped here. The state with which one comes back may be older.
+    last_slots: Mutex<HashMap<u64, i64>>,
+    running: AtomicUsize,
+    moved: AtomicU64,
+    removal: Removal,
+}
+
+/// All targets of the component, including those that other members scrape.
+pub struct Plan {
+    /// The targets by their keys.
+    pub targets: HashMap<u64, (Arc<Spec>, Arc<Way>)>,
+    /// The receivers of the staleness markers of removed targets.
+    pub receivers: Fanout<SampleBatch>,
+    /// The interval at which this member tries to scrape targets that other members scrape for it.
+    /// `None`: `fallback` is off.
+    pub fallback: Option<Duration>,
+}
+
+/// The settings, the receivers and the HTTP client for scraping a target.
+pub struct Way {
+    settings: Arc<Settings>,
+    receivers: Fanout<SampleBatch>,
+    fetcher: Fetcher,
+}
+
+impl Way {
+    /// Creates a `Way`. The connections of `before` are kept if the client has the same options.
+    pub fn new(settings: Settings, receivers: Fanout<SampleBatch>, before: Option<&Way>) -> Self {
+        let fetcher = match before.filter(|before| before.settings.http == settings.http) {
+            Some(before) => before.fetcher.clone(),
+            None => Fetcher::new(HttpClient::new(&settings.http)),
+        };
+        let settings = match before.filter(|before| *before.settings == settings) {
+            Some(before) => before.settings.clone(),
+            None => Arc::new(settings),
+        };
+        Way { settings, receivers, fetcher }
+    }
+
+    fn is_as(&self, other: &Way) -> bool {
+        let same_settings = Arc::ptr_eq(&self.settings, &other.settings) || self.settings == other.settings;
+        same_settings && self.receivers.leads_to(&other.receivers)
+    }
+}
+
+impl Scraper {
+    /// Opens the file of slots in the component's storage. Nothing is scraped before
+    /// [`Scraper::run`].
+    pub fn new(context: &Context, sharing: Sharing) -> anyhow::Result<Self> {
+        let plan = Arc::new(Mutex::new(Arc::new(Plan {
+            targets: HashMap::new(),
+            receivers: Fanout::new(Vec::new()),
+            fallback: None,
+        })));
+        let shard = context.ownership.shard(&context.id, sharing);
+        let known = Arc::downgrade(&plan);
+        shard.set_labels(Box::new(move |key| {
+            let plan = known.upgrade()?.lock().expect("no code panics while holding it").clone();
+            let (spec, _) = plan.targets.get(&key)?;
+            Some(spec.labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        }));
+        Ok(Scraper {
+            shard,
+            id: context.id.clone(),
+            slots: open_slots(&context.storage)?,
+            sharing,
+            figures: Arc::default(),
+            plan,
+            replanned: Notify::new(),
+            last_slots: Mutex::default(),
+            running: AtomicUsize::new(0),
+            moved: AtomicU64::new(0),
+            removal: context.removal.clone(),
+        })
+    }
+
+    /// Returns an error if the scraper cannot continue with the new arguments.
+    pub fn check(&self, sharing: Sharing) -> anyhow::Result<()> {
+        anyhow::ensure!(sharing == self.sharing, "clustering is switched by a restart of the component");
+        Ok(())
+    }
+
+    /// Replaces the targets. Targets that remain keep their connections and slots.
+    pub fn adopt(&self, plan: Plan) {
+        let begin = Instant::now();
+        let names: Vec<_> = plan.targets.values().map(|(spec, _)| (spec.key, spec.name.clone())).collect();
+        self.last_slots().retain(|key, _| plan.targets.contains_key(key));
+        // The plan is replaced first: a target that has to stop uses it to decide whether it is
+        // removed or only moves to another member.
+        *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
+        self.shard.set_keys(names);
+        self.replanned.notify_one();
+        self.figures.sync(begin.elapsed());
+    }
+
+    /// Scrapes this member's share of the targets until `stop` is cancelled.
+    pub async fn run(&self, stop: CancellationToken) {
+        let mut targets: HashMap<u64, Life> = HashMap::new();
+        let mut stopping = JoinSet::new();
+        // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
+        let (mut stopped, mut flushing) = (Vec::<(u64, Option<Ended>)>::new(), JoinSet::new());
+        let mut fallback = Fallback::new(self);
+        loop {
+            self.running.store(targets.len(), Ordering::Relaxed);
+            if flushing.is_empty() && !stopped.is_empty() {
+                let (receivers, stopped) = (self.current().receivers.clone(), std::mem::take(&mut stopped));
+                // After a stall the targets have moved already, or stay here. A flush would only delay them.
+                let keeper = self.shard.keeper();
+                let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
+                flushing.spawn(async move {
+                    if is_planned {
+                        receivers.flush().await;
+                    }
+                    stopped
+                });
+            }
+            tokio::select! {
+                () = stop.cancelled() => break,
+                () = self.replanned.notified() => self.replan(&mut targets).await,
+                turn = self.shard.next() => match turn {
+                    Turn::Start { key, state, .. } => self.begin(&mut targets, key, state.map(decode).unwrap_or_default()),
+                    Turn::Stop { key } => match targets.remove(&key) {
+                        Some(life) => {
+                            life.stop.cancel();
+                            stopping.spawn(async move { (key, ended(life.task.await)) });
+                        }
+                        None => self.shard.stopped(key, None),
+                    },
+                    Turn::Try { key } => fallback.try_one(key),
+                },
+                () = fallback.work() => {}
+                Some(first) = stopping.join_next() => {
+                    stopped.extend(first);
+                    stopped.extend(std::iter::from_fn(|| stopping.try_join_next()).flatten());
+                }
+                Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
+                    self.moved.fetch_add(u64::from(self.current().targets.contains_key(&key)), Ordering::Relaxed);
+                    self.finish(key, ended).await;
+                },
+            }
+        }
+        targets.values().for_each(|life| life.stop.cancel());
+        for life in targets.into_values() {
+            let ended = ended(life.task.await);
+            if let Some(mut ended) = ended
+                && self.removal.is_announced()
+            {
+                self.end_series(&mut ended).await;
+            }
+        }
+    }
+
+    /// Writes the metrics.
+    pub fn collect(&self, page: &mut Page) {
+        page.gauge(
+            "prometheus_scrape_targets_gauge",
+            "Targets that this component scrapes.",
+            &[],
+            self.running.load(Ordering::Relaxed) as f64,
+        );
+        page.counter(
+            "prometheus_scrape_targets_moved_total",
+            "Targets that have moved to another member of the cluster.",
+            &[],
+            self.moved.load(Ordering::Relaxed),
+        );
+        self.figures.collect(page, &self.id);
+    }
+
+    fn current(&self) -> Arc<Plan> {
+        self.plan.lock().expect("no code panics while holding it").clone()
+    }
+
+    fn last_slots(&self) -> MutexGuard<'_, HashMap<u64, i64>> {
+        self.last_slots.lock().expect("no code panics while holding it")
+    }
+
+    /// The last slot that this agent took before a restart. It is ignored after a longer absence,
+    /// and every target then waits for its next slot: otherwise all targets would be scraped at
+    /// once.
+    fn last_life(&self, key: u64, settings: &Settings) -> Option<i64> {
+        let absence_ms = 2 * settings.interval.as_millis() as i64;
+        self.slots.last_life(key).filter(|slot_ms| crate::now_ms() - slot_ms < absence_ms)
+    }
+
+    /// Starts scraping a target, if the plan still contains it.
+    fn begin(&self, targets: &mut HashMap<u64, Life>, key: u64, before: Before) {
+        let plan = self.current();
+        let Some((spec, way)) = plan.targets.get(&key).cloned() else {
+            // The target was removed in the meantime: the shard will ask to stop it, and gets its
+            // answer then.
+            return;
+        };
+        let stop = CancellationToken::new();
+        let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
+        let shared = (way.fetcher.clone(), way.receivers.clone(), self.figures.clone(), keeper);
+        let done_ms = before.done_ms.or_else(|| self.last_life(key, &way.settings));
+        let done_ms = done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
+        if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {
+            // The inherited series are not needed any more, so the copy for a successor contains
+            // only the slot.
+            self.shard.update_state(key, encode(slot_ms, &[]));
+        }
+        let before = Before { done_ms, ..before };
+        let (keep, slots) = (self.shard.keeper(), self.slots.clone());
+        let failures = plan.fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
+        let taken = move |slot_ms: i64,
+                          Outcome { error, duration, samples }: Outcome,
+                          refusal: Option<ConsumeError>| {
+            keep.update_state(key, encode(slot_ms, &[]));
+            if refusal.is_some() {
+                keep.report_refusal();
+            } else if let Some(failures) = &failures {
+                failures.note(error.is_none());
+            }
+            let (duration_ms, samples) = (Some(duration.as_millis() as u64), Some(samples as u64));
+            keep.note_fact(key, Fact { last_ms: slot_ms, error, duration_ms, samples, seconds: 0 });
+            if let Err(error) = slots.note(key, slot_ms) {
+                tracing::debug!(%error, "cannot note a slot; a restart will wait for the target's next one");
+            }
+        };
+        let life = crate::live_with(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
+        let falls_back = plan.fallback.is_some();
+        targets.insert(key, Life { task: tokio::spawn(life), stop, spec, way, falls_back });
+    }
+
+    /// Applies new arguments to the running targets: those whose page, pace or receivers have
+    /// changed are started again.
+    async fn replan(&self, targets: &mut HashMap<u64, Life>) {
+        let plan = self.current();
+        let changed = targets.iter().filter(|(key, life)| {
+            let same = |spec: &Arc<Spec>| {
+                Arc::ptr_eq(spec, &life.spec)
+                    || spec.name == life.spec.name && spec.labels == life.spec.labels
+            };
+            let falls_back = plan.fallback.is_some() == life.falls_back;
+            let goes_on =
+                |(spec, way): &(Arc<Spec>, Arc<Way>)| same(spec) && way.is_as(&life.way) && falls_back;
+            plan.targets.get(key).is_some_and(|now| !goes_on(now))
+        });
+        let changed: Vec<u64> = changed.map(|(key, _)| *key).collect();
+        for key in &changed {
+            targets[key].stop.cancel();
+        }
+        for key in changed {
+            let Some(life) = targets.remove(&key) else { continue };
+            let before = ended(life.task.await).map(Ended::into_before).unwrap_or_default();
+            self.begin(targets, key, before);
+        }
+    }
+
+    /// Completes the stop of a target: ends its series if the target was removed permanently, and
+    /// answers the shard.
+    async fn finish(&self, key: u64, mut ended: Option<Ended>) {
+        let plan = self.current();
+        if let Err(error) = self.slots.forget(key) {
+            tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
+        }
+        if let Some(ended) = &mut ended {
+            if !plan.targets.contains_key(&key) {
+                self.end_series(ended).await;
+            } else if let Some(slot_ms) = ended.last_slot_ms {
+                self.last_slots().insert(key, slot_ms);
+            }
+        }
+        let state = ended.and_then(|ended| Some((ended.last_slot_ms?, ended.series().unwrap_or_default())));
+        self.shard.stopped(key, state.map(|(slot_ms, series)| encode(slot_ms, &series)));
+    }
+
+    /// Sends the staleness markers of a target that was removed permanently.
+    async fn end_series(&self, ended: &mut Ended) {
+        if ended.may_end_series()
+            && let Err(error) = self.current().receivers.offer(&ended.farewell()).await
+        {
+            tracing::debug!(component_id = &*self.id, %error, "the end of a target's series was refused");
+        }
+    }
+}
+
+/// Opens the file with the last slots. Targets that had no slot for a day are discarded.
+fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
+    const FORGET_AFTER_MS: i64 = 86_400_000;
+    let slots = SlotFile::open(storage, crate::now_ms(), FORGET_AFTER_MS);
+    Ok(Arc::new(slots.with_context(|| format!("cannot keep slots in {}", storage.display()))?))
+}
+
+/// A target that this member scrapes.
+struct Life {
+    task: JoinHandle<Ended>,
+    stop: CancellationToken,
+    spec: Arc<Spec>,
+    way: Arc<Way>,
+    falls_back: bool,
+}
+
+/// Returns the final state of a target. If its task has panicked, there is no state to hand over.
+fn ended(result: Result<Ended, tokio::task::JoinError>) -> Option<Ended> {
+    result.inspect_err(|error| tracing::error!(%error, "a target's task has failed")).ok()
+}
+
+/// Encodes a target's state for its next owner: the last slot that was taken, and the series of
+/// that slot if the target has stopped.
+fn encode(slot_ms: i64, series: &[u8]) -> Bytes {
+    [&slot_ms.to_le_bytes(), series].concat().into()
+}
+
+fn decode(mut state: Bytes) -> Before {
+    let Some(slot) = state.first_chunk() else { return Before::default() };
+    let done_ms = Some(i64::from_le_bytes(*slot));
+    let series = state.split_off(8);
+    Before { done_ms, series: if series.is_empty() { Series::Unknown } else { Series::Handed(series) } }
+}

@@ -1,0 +1,78 @@
+//! Following log files: from bytes that appear in files to batches that the receivers accept, each
+//! line once.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `followed_files.rs` | the files of one component: its targets, its share of them, and the saving of positions |
+//! | `identity.rs` | the identity of a file: device, inode, and hashes of some of its bytes |
+//! | `position.rs` | the position up to which a file is delivered: saved, and handed over with the file |
+//! | `text.rs` | from bytes to lines, in each encoding |
+//! | `follower.rs` | the core without I/O: takes sizes and bytes, answers which range to read and returns lines |
+//! | `disk.rs` | the access to the disk: stat, open, read |
+//! | `packed.rs` | compressed files, read from front to back |
+//! | `content.rs` | the bytes of plain and compressed files |
+//! | `locate.rs` | the files that a position may be in |
+//! | `rotated.rs` | files that were rotated from a path, also those next to the target of a link |
+//! | `rotated_name.rs` | the meaning of their names: which file is older |
+//! | `ledger.rs` | which tail reads which file, so that a rotated file is not read twice |
+//! | `put_off.rs` | lines that stay in the file until the next ones are written |
+//! | `tail.rs` | one path across all its rotations: connects the follower with the disk |
+//! | `watches.rs` | notifications of the kernel when an idle file changes |
+//! | `pool.rs` | many tails: looks at files when they are due, a limited number of readers |
+//! | `reader.rs` | the turn of one file: read, deliver, wait while there is no room |
+//! | `room.rs` | the memory for blocks that are not accepted yet, shared by all readers |
+//! | `bookmarks.rs` | the positions of one component, saved atomically: used after a power loss |
+//! | `journal.rs` | the positions since the last save: used if only the process has died |
+//! | `recovery.rs` | loads both as the previous process left them |
+//! | `legacy.rs` | the positions of other programs |
+//! | `metrics.rs` | counters that the component exports |
+//!
+//! A block of the file is read into one buffer; its lines are slices of that buffer, and one block is one batch:
+//!
+//! ```text
+//!  file   ├─ delivered ─┼──────── batch [from, to) ────────┼ partial line ┤
+//!                    offset                            intent.to         size
+//! ```
+//!
+//! No bytes of a file are kept in memory between reads: a partial line is read again when the file
+//! has grown. Invariant: a position moves only after the receivers have accepted the batch, and is
+//! saved only after the batch is durable. It is in the journal before the next batch is offered.
+#![forbid(unsafe_code)]
+
+mod bookmarks;
+mod content;
+mod disk;
+pub mod followed_files;
+mod follower;
+mod identity;
+mod journal;
+mod ledger;
+mod legacy;
+mod locate;
+mod metrics;
+mod packed;
+mod pool;
+mod position;
+mod put_off;
+mod reader;
+mod recovery;
+mod room;
+mod rotated;
+mod rotated_name;
+mod tail;
+mod text;
+mod watches;
+
+pub use bookmarks::{Bookmark, Bookmarks, LoadError};
+pub use follower::{Chunk, Ending, Extent, Follower, Growth, Limits};
+pub use identity::{Fingerprint, Identity, Preceding};
+pub use journal::{Boot, Journal, Noted};
+pub use legacy::{LegacyPositions, legacy_entries, legacy_positions};
+pub use metrics::{FileMetrics, Metrics};
+pub use packed::Format;
+pub use pool::{Event, Pool, PoolOptions, Source};
+pub use position::{Intent, Position};
+pub use put_off::Ask;
+pub use recovery::Recovery;
+pub use tail::{Begin, Reading, Step, Tail};
+pub use text::Encoding;

@@ -1,0 +1,175 @@
+//! Choosing the file that a tail reads next, and the place where reading begins.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::{Begin, Open, Tail};
+use crate::content::Opened;
+use crate::disk;
+use crate::follower::Follower;
+use crate::ledger::Claim;
+use crate::locate::Search;
+use crate::{Fingerprint, Position, rotated};
+
+impl Tail {
+    pub(super) fn open_next(&mut self) -> io::Result<()> {
+        self.rare.put_off = None;
+        if self.rare.waiting.is_empty() {
+            match self.begin {
+                Begin::At(position) => {
+                    let located = self.search(&position).locate()?;
+                    if let Some(file) = located.file {
+                        if *file.path != *self.claims.path {
+                            tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
+                                "reading the rest of a rotated file");
+                        }
+                        self.rare.waiting.push_back((file, Begin::At(position)));
+                    }
+                    self.wait_for(located.newer, position.last_ns);
+                }
+                begin => {
+                    let opened = Opened::open(&self.claims.path, self.reading.format)?;
+                    self.rare.waiting.push_back((opened, begin));
+                }
+            }
+        }
+        // Files that another tail reads are skipped: that tail soon continues with its own next
+        // file.
+        while let Some((opened, begin)) = self.rare.waiting.pop_front() {
+            self.open = self.start(opened, begin)?;
+            if self.open.is_some() {
+                break;
+            }
+        }
+        if self.rare.waiting.is_empty() {
+            // Hardly any of thousands of files has others waiting, so the memory of the queue is
+            // released.
+            self.rare.waiting = VecDeque::new();
+        }
+        Ok(())
+    }
+
+    /// Returns true if there is something to read after the open file.
+    pub(super) fn is_superseded(&mut self) -> io::Result<bool> {
+        let Some(open) = &self.open else { return Ok(false) };
+        if !self.rare.waiting.is_empty() {
+            return Ok(true);
+        }
+        let position = open.follower.position();
+        let Ok(seen) = disk::look(&self.claims.path) else { return Ok(false) };
+        if seen.identity == position.identity || seen.size > 0 || self.rare.empty == Some(seen) {
+            return Ok(seen.identity != position.identity && seen.size > 0);
+        }
+        // The program may still write to the old file, or there may have been another file between
+        // the two.
+        let newer = self.search(&position).locate()?.newer;
+        self.rare.empty = Some(seen);
+        let has_lines = newer.iter().any(|opened| opened.seen.size > 0);
+        if has_lines {
+            self.wait_for(newer, position.last_ns);
+        }
+        Ok(has_lines)
+    }
+
+    /// Finishes the open file, which was read to its end and has been replaced at its path.
+    pub(super) fn finish_file(&mut self) -> io::Result<()> {
+        let Some(open) = &self.open else { return Ok(()) };
+        let position = open.follower.position();
+        self.metrics.rotations.fetch_add(1, Relaxed);
+        tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
+        self.begin = Begin::At(position);
+        self.claims.leave(position);
+        let newer = if self.rare.waiting.is_empty() {
+            // There may have been several rotations since the file was opened.
+            self.search(&position).locate()?.newer
+        } else {
+            VecDeque::new()
+        };
+        self.open = None;
+        self.wait_for(newer, position.last_ns);
+        Ok(())
+    }
+
+    /// Returns a search for the file of that position.
+    pub(super) fn search<'a>(&'a self, position: &'a Position) -> Search<'a> {
+        let has_name = |open: &Open| {
+            open.follower.position().identity.inode == position.identity.inode && open.content.has_name()
+        };
+        Search {
+            path: &self.claims.path,
+            format: self.reading.format,
+            position,
+            led_to: self.led_to.as_deref(),
+            has_name: self.open.as_deref().is_some_and(has_name),
+        }
+    }
+
+    pub(super) fn wait_for(&mut self, newer: VecDeque<Opened>, last_ns: i64) {
+        for opened in newer {
+            let beginning = Position::beginning(opened.seen.identity, last_ns);
+            self.rare.waiting.push_back((opened, Begin::At(beginning)));
+        }
+        // A new empty file does not end the file before it, because the program may not have opened
+        // the new one yet.
+        let is_first = self.open.is_none() && self.rare.waiting.len() == 1;
+        if !is_first && self.rare.waiting.back().is_some_and(|(last, _)| last.seen.size == 0) {
+            self.rare.waiting.pop_back();
+        }
+    }
+
+    /// Opens a file for reading. Returns `None` if another tail reads it.
+    fn start(&mut self, opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
+        let Opened { path, mut content, seen, head } = opened;
+        if *path == *self.claims.path {
+            let chain = rotated::chain(&path);
+            self.led_to = chain.into_iter().skip(1).last().map(PathBuf::into_boxed_path);
+        }
+        let reading = *self.reading;
+        let at = |offset: u64| {
+            let covered = usize::try_from(offset).map_or(head.len(), |offset| head.len().min(offset));
+            let fingerprint = Fingerprint::of(&head[..covered]);
+            Position { fingerprint, offset, ..Position::beginning(seen.identity, 0) }
+        };
+        let own = match begin {
+            Begin::At(position) => Position { identity: seen.identity, ..position },
+            Begin::Byte(offset) if offset <= content.size(&seen) => at(offset),
+            Begin::Beginning | Begin::Byte(_) => at(0),
+            Begin::End => {
+                let text = reading.encoding.of_file(&head);
+                at(content.last_line_begin(&seen, text, reading.limits.line_bytes_max())?)
+            }
+        };
+        let inode = seen.identity.inode;
+        let is_at = |path: &Path| disk::look(path).is_ok_and(|other| other.identity.inode == inode);
+        // A file with two names is read under both. A rotated file belongs to the tail of its new
+        // name, if that tail has claimed it.
+        let is_at_own_path = is_at(&self.claims.path);
+        let shows_it = |path: &Path| is_at_own_path && is_at(path);
+        let mut position = match self.claims.claim(inode, shows_it) {
+            Claim::Held => return Ok(None),
+            Claim::ReadTo(other)
+                if other.offset > own.offset
+                    && other.offset <= content.size(&seen)
+                    && other.fingerprint.matches(&head) =>
+            {
+                Position { identity: seen.identity, last_ns: own.last_ns.max(other.last_ns), ..other }
+            }
+            Claim::ReadTo(_) | Claim::Granted => own,
+        };
+        if let Begin::At(last) = self.begin {
+            // Files are put into the queue before the ones in front of them are read, so their last
+            // timestamp may be too old.
+            position.last_ns = position.last_ns.max(last.last_ns);
+        }
+        let mut follower = Follower::new(reading.limits, reading.encoding, position);
+        // These are the first bytes from the time when the file was put into the queue. It may have
+        // been truncated since.
+        follower.handle_head(&head);
+        if follower.has_preceding() {
+            follower.handle_preceding(&content.read_before(follower.position().offset)?);
+        }
+        Ok(Some(Box::new(Open { content, follower, head, compared: Some(seen) })))
+    }
+}

@@ -1,0 +1,65 @@
+//! The parts of a tail that hardly any quiet file needs. They have a box of their own, as there may be tens of
+//! thousands of quiet files.
+
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+
+use super::Begin;
+use crate::Position;
+use crate::content::Opened;
+use crate::disk::Seen;
+use crate::put_off::PutOff;
+
+#[derive(Debug)]
+pub(super) struct Parts {
+    /// Files to read after the open one, oldest first, each with the place where reading begins.
+    pub(super) waiting: VecDeque<(Opened, Begin)>,
+    /// The empty file at the path, as it was at the last search for rotated files.
+    pub(super) empty: Option<Seen>,
+    pub(super) put_off: Option<PutOff>,
+    /// Batches that another member may have sent already. They are repeated unchanged: each has a
+    /// position and an intent.
+    pub(super) repeats: VecDeque<Position>,
+    /// True once the log reports that NUL bytes are left out.
+    pub(super) are_nuls_said: bool,
+}
+
+static NONE: Parts = Parts {
+    waiting: VecDeque::new(),
+    empty: None,
+    put_off: None,
+    repeats: VecDeque::new(),
+    are_nuls_said: false,
+};
+
+/// The parts. The box is allocated with the first change.
+#[derive(Debug, Default)]
+pub(super) struct Rare(Option<Box<Parts>>);
+
+impl Rare {
+    /// Frees the box if it has nothing.
+    pub(super) fn shrink(&mut self) {
+        let Parts { waiting, empty, put_off, repeats, are_nuls_said } = &**self;
+        if waiting.is_empty() && repeats.is_empty() && empty.is_none() && put_off.is_none() && !are_nuls_said
+        {
+            self.0 = None;
+        }
+    }
+}
+
+impl Deref for Rare {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        self.0.as_deref().unwrap_or(&NONE)
+    }
+}
+
+impl DerefMut for Rare {
+    fn deref_mut(&mut self) -> &mut Parts {
+        self.0.get_or_insert_with(|| {
+            let (waiting, repeats) = (VecDeque::new(), VecDeque::new());
+            Box::new(Parts { waiting, empty: None, put_off: None, repeats, are_nuls_said: false })
+        })
+    }
+}

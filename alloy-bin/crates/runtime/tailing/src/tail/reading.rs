@@ -1,0 +1,194 @@
+//! Reading the open file of a tail, and checking that it is still the same file.
+
+use std::io;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio::time::Instant;
+
+use super::{Begin, Open, Tail};
+use crate::Preceding;
+use crate::disk::Seen;
+use crate::follower::{Chunk, Ending, Growth};
+use crate::put_off::{Ask, PutOff};
+
+impl Tail {
+    pub(super) fn read(
+        &mut self,
+        ending: Ending,
+        now_ns: i64,
+        ask: Option<(Instant, Ask<'_>)>,
+    ) -> io::Result<Option<Chunk>> {
+        let Some(seen) = self.compare()? else { return Ok(None) };
+        self.read_seen(seen, ending, now_ns, ask)
+    }
+
+    /// Reads the part of the file that `seen` covers. If the file was truncated and written again
+    /// in the meantime, no lines are returned, and the next look detects the truncation.
+    pub(super) fn read_seen(
+        &mut self,
+        seen: Seen,
+        ending: Ending,
+        now_ns: i64,
+        ask: Option<(Instant, Ask<'_>)>,
+    ) -> io::Result<Option<Chunk>> {
+        let Some(open) = self.open.as_mut() else { return Ok(None) };
+        loop {
+            let range = match ending {
+                Ending::Open => open.follower.poll_read(),
+                Ending::Final => open.follower.poll_rest(),
+            };
+            let Some(range) = range else { return Ok(None) };
+            let bytes = open.content.read(range)?;
+            if open.content.look()? != seen && !open.continues()? {
+                return Ok(None);
+            }
+            let is_empty = bytes.is_empty();
+            let is_repeated = open.follower.is_repeated();
+            let chunk = open.follower.handle_read(&bytes, ending, now_ns);
+            if chunk.is_none() && !is_empty {
+                // The end of a compressed file is known only after it was read. A file that ends
+                // before the position is incomplete.
+                let size = open.content.size(&seen);
+                if size >= open.follower.position().offset {
+                    open.follower.handle_size(size);
+                }
+                if let Some(hole) = open.follower.poll_hole() {
+                    let behind = open.content.behind_nuls(hole)?;
+                    open.follower.handle_hole(behind);
+                    if !std::mem::replace(&mut self.rare.are_nuls_said, true) {
+                        tracing::warn!(path = %self.claims.path.display(), from = hole, to = behind,
+                            "the file has a hole of NUL bytes, which are left out");
+                    }
+                }
+                continue;
+            }
+            let Some(chunk) = chunk else { return Ok(None) };
+            let can_wait = !is_repeated && open.follower.has_room_behind(&bytes);
+            let unfinished = ask.filter(|_| can_wait).and_then(|(now, ask)| Some((now, ask(&chunk)?)));
+            let Some((now, unfinished)) = unfinished else {
+                self.rare.put_off = None;
+                return Ok(Some(chunk));
+            };
+            return Ok(PutOff::shorten(
+                &mut self.rare.put_off,
+                &mut open.follower,
+                chunk,
+                &bytes,
+                now,
+                unfinished,
+            ));
+        }
+    }
+
+    /// Makes lines readable again that have waited long enough. They are then delivered as they
+    /// are.
+    pub(super) fn look_at_put_off(&mut self, now: Instant, may_wait: bool) {
+        if let (Some(put_off), Some(open)) = (self.rare.put_off, &mut self.open)
+            && (put_off.has_waited(now) || !may_wait)
+        {
+            open.follower.handle_waited();
+        }
+    }
+
+    /// Compares the open file with the part that was read. Returns `None` if the file was
+    /// truncated; the tail then has to search for the next file.
+    pub(super) fn compare(&mut self) -> io::Result<Option<Seen>> {
+        let Some(open) = self.open.as_ref() else { return Ok(None) };
+        let before = open.follower.position();
+        let seen = open.content.look()?;
+        self.file_metrics.file_bytes.store(seen.size, Relaxed);
+        let is_changed = open.compared.is_some_and(|compared| compared != seen);
+        if let (true, true, Begin::At(last)) = (is_changed, before.is_blank(), self.begin) {
+            // The file was empty. It may have been written, copied and truncated since then, even
+            // several times.
+            let located = self.search(&last).locate()?;
+            let newer = located.newer;
+            // If the file before it is gone, or if this file is the first one, the next file may
+            // still be the same one.
+            let is_known = located.file.is_some() && last.identity.inode != seen.identity.inode;
+            if is_known && newer.front().is_some_and(|first| first.seen.identity != seen.identity) {
+                self.claims.leave(before);
+                self.open = None;
+                self.rare.waiting.clear();
+                self.wait_for(newer, last.last_ns);
+                return Ok(None);
+            }
+        }
+        let Some(open) = self.open.as_mut() else { return Ok(None) };
+        if is_changed {
+            open.content.handle_change()?;
+        }
+        if is_changed || open.head.is_empty() {
+            open.head = open.content.read_head()?;
+        }
+        let mut growth = Growth::Continues;
+        if open.compared != Some(seen) {
+            growth = open.follower.handle_head(&open.head);
+        }
+        if growth == Growth::Continues && open.content.size(&seen) < before.offset && !open.content.is_torn()
+        {
+            growth = Growth::Truncated;
+        } else if growth == Growth::Continues && open.content.size(&seen) >= before.offset {
+            growth = open.follower.handle_size(open.content.size(&seen));
+            if growth == Growth::Continues && is_changed {
+                growth = open.handle_change(&seen)?;
+            }
+        }
+        open.compared = Some(seen);
+        if growth == Growth::Continues {
+            return Ok(Some(seen));
+        }
+        self.metrics.truncations.fetch_add(1, Relaxed);
+        tracing::info!(path = %self.claims.path.display(), "file was truncated, reading from its beginning");
+        // Lines that were written to the file since the last look are in its copy, if a copy was
+        // made.
+        self.claims.leave(before);
+        self.rare.waiting.clear();
+        self.open = None;
+        self.begin = Begin::At(before);
+        Ok(None)
+    }
+}
+
+impl Open {
+    /// Returns true if the file is still the one that was read so far.
+    fn continues(&mut self) -> io::Result<bool> {
+        let position = self.follower.position();
+        if !self.follower.continues(&self.content.read_head()?) {
+            return Ok(false);
+        }
+        Ok(position.preceding.is_none()
+            || position.preceding == Preceding::of(&self.content.read_before(position.offset)?))
+    }
+
+    /// Handles a change of a file whose first bytes are the same as before.
+    fn handle_change(&mut self, seen: &Seen) -> io::Result<Growth> {
+        let offset = self.follower.position().offset;
+        if self.follower.has_preceding()
+            && self.follower.handle_preceding(&self.content.read_before(offset)?) == Growth::Truncated
+        {
+            return Ok(Growth::Truncated);
+        }
+        let is_as_long = self.compared.is_some_and(|compared| compared.size == seen.size);
+        if is_as_long || self.follower.has_nuls() && !self.has_nuls_at(offset)? {
+            self.follower.handle_overwritten();
+        }
+        Ok(Growth::Continues)
+    }
+
+    fn has_nuls_at(&mut self, offset: u64) -> io::Result<bool> {
+        const PROBE_BYTES: u64 = 64;
+        let bytes = self.content.read(offset..offset + PROBE_BYTES)?;
+        Ok(!bytes.is_empty() && bytes.iter().all(|byte| *byte == 0))
+    }
+
+    /// Returns true if the position of the file is `offset`. The previous owner may have skipped
+    /// NUL bytes before the batch, so they are skipped here first.
+    pub(super) fn passes_nuls_to(&mut self, offset: u64) -> bool {
+        let position = self.follower.position();
+        if position.offset < offset && self.has_nuls_at(position.offset).is_ok_and(|has_nuls| has_nuls) {
+            self.follower.pass_nuls(offset);
+        }
+        self.follower.position().offset == offset
+    }
+}
