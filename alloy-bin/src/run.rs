@@ -96,7 +96,7 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
             graph.clone(),
             Arc::new(ownership.clone()),
             Arc::new(BuildInfo),
-            Arc::new(server::ProcessFigures),
+            Arc::new(server::ProcessMetrics),
             unowned_logs.clone(),
         ],
         components: graph.clone(),

@@ -1,59 +1,12 @@
 //! `prometheus.receive_http`: receives samples over Prometheus remote write.
 
-use std::sync::Arc;
-
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
-use self::arguments::Arguments;
-use self::intake::{Intake, Now, router};
-use alloy_component::{Component, Context, ExportType, Fanout};
-use alloy_formats::telemetry::Page;
-use alloy_server::{Listen, Port, Protection};
+use alloy_server::PushReceiver;
 
 mod arguments;
 mod intake;
 
 /// The `prometheus.receive_http` component.
-pub struct ReceiveHttp {
-    port: Port,
-    intake: Arc<Intake>,
-}
-
-#[async_trait]
-impl Component for ReceiveHttp {
-    const NAME: &'static str = "prometheus.receive_http";
-    const EXPORTS: &'static [ExportType] = &[];
-    type Arguments = Arguments;
-
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, health, .. } = context;
-        let (listen, protection, now) = taken_apart(arguments)?;
-        let intake = Arc::new(Intake::new(&id, health.clone(), now));
-        Ok(ReceiveHttp { port: Port::new(id, health, listen, protection), intake })
-    }
-
-    async fn run(&self, stop: CancellationToken) {
-        self.port.serve(router(self.intake.clone()), stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let (listen, protection, now) = taken_apart(arguments)?;
-        self.port.update(&listen, protection)?;
-        self.intake.set(now);
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.intake.collect(page);
-    }
-}
-
-fn taken_apart(arguments: Arguments) -> anyhow::Result<(Listen, Protection, Now)> {
-    let Arguments { forward_to, listen, protection, read, write, accepted, with_metadata } = arguments;
-    let now = Now { next: Fanout::new(forward_to), read, write, accepted, with_metadata };
-    Ok((listen, Protection::new(protection)?, now))
-}
+pub type ReceiveHttp = PushReceiver<intake::RemoteWriteApi>;
 
 #[cfg(test)]
 mod tests;

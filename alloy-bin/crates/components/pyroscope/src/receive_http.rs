@@ -10,17 +10,11 @@ mod ingest;
 mod intake;
 mod push;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
-use self::intake::{Intake, Now, router};
-use alloy_component::{Component, Context, ExportType, Fanout, ProfilesReceiver};
+use alloy_component::ProfilesReceiver;
 use alloy_config::{Body, Decode, meaningless};
-use alloy_formats::telemetry::Page;
-use alloy_server::{HttpBlock, Listen, Port, PortBlock, Protection};
+use alloy_server::{HttpBlock, Listen, PortBlock, PushReceiver};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -30,8 +24,6 @@ pub struct Arguments {
     read: Duration,
     write: Duration,
 }
-
-const DRAIN: Duration = Duration::from_secs(30);
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
@@ -43,48 +35,10 @@ impl Decode for Arguments {
             ],
         );
         let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
-        let drain = body.optional("graceful_shutdown_timeout", DRAIN);
-        listen.limits.drain = if drain.is_zero() { DRAIN } else { drain };
+        listen.read_drain(body);
         Arguments { forward_to: body.required("forward_to"), listen, protection, read, write }
     }
 }
 
 /// The `pyroscope.receive_http` component.
-pub struct ReceiveHttp {
-    port: Port,
-    intake: Arc<Intake>,
-}
-
-#[async_trait]
-impl Component for ReceiveHttp {
-    const NAME: &'static str = "pyroscope.receive_http";
-    const EXPORTS: &'static [ExportType] = &[];
-    type Arguments = Arguments;
-
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Context { id, health, .. } = context;
-        let (listen, protection, now) = taken_apart(arguments)?;
-        let intake = Arc::new(Intake::new(health.clone(), now));
-        Ok(ReceiveHttp { port: Port::new(id, health, listen, protection), intake })
-    }
-
-    async fn run(&self, stop: CancellationToken) {
-        self.port.serve(router(self.intake.clone()), stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let (listen, protection, now) = taken_apart(arguments)?;
-        self.port.update(&listen, protection)?;
-        self.intake.set(now);
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.intake.collect(page);
-    }
-}
-
-fn taken_apart(arguments: Arguments) -> anyhow::Result<(Listen, Protection, Now)> {
-    let Arguments { forward_to, listen, protection, read, write } = arguments;
-    Ok((listen, Protection::new(protection)?, Now { next: Fanout::new(forward_to), read, write }))
-}
+pub type ReceiveHttp = PushReceiver<intake::PyroscopeApi>;

@@ -1,20 +1,14 @@
-//! The common part of components that receive data over HTTP: bodies within a memory limit,
-//! refusals, and metrics.
+//! The refusals and the metrics of requests to components that receive data over HTTP.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
-use axum::body::Body;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
-use alloy_formats::telemetry::{Histogram, Page};
+use alloy_formats::telemetry::{Histogram, Page, write_metrics};
 
 /// The number of seconds after which a refused sender should try again.
 const RETRY_AFTER: &str = "2";
@@ -32,6 +26,11 @@ impl Refusal {
         Refusal { status, reason: reason.into() }
     }
 
+    /// Refuses a request that cannot be read.
+    pub fn malformed(reason: impl Into<String>) -> Self {
+        Refusal::new(StatusCode::BAD_REQUEST, reason)
+    }
+
     /// Asks the sender to keep the data and to send it again.
     pub fn later(reason: impl Into<String>) -> Self {
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason)
@@ -45,10 +44,6 @@ impl Refusal {
     /// Returns the human-readable reason.
     pub fn reason(&self) -> &str {
         &self.reason
-    }
-
-    fn too_large(bytes_max: usize) -> Self {
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the request has more than {bytes_max} bytes"))
     }
 }
 
@@ -64,62 +59,14 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// A limit for memory that several requests share. Requests wait until there is room for them.
-#[derive(Clone)]
-pub struct Room(Arc<Semaphore>);
-
-impl Room {
-    /// Creates room for this number of bytes.
-    pub fn new(bytes: usize) -> Self {
-        Room(Arc::new(Semaphore::new(kibibytes(bytes) as usize)))
-    }
-
-    /// Waits until there is room for `bytes`, which must not be more than the whole room.
-    pub async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
-        self.0.clone().acquire_many_owned(kibibytes(bytes)).await.expect("never closed")
-    }
-}
-
-/// Converts bytes to KiB, at least 1, so that every request has to wait in the queue.
-fn kibibytes(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(1024).max(1)).unwrap_or(u32::MAX)
-}
-
-/// Reads the body of a request as soon as there is room for it, within `patience`.
-pub async fn receive(
-    headers: &HeaderMap,
-    body: Body,
-    room: &Room,
-    bytes_max: usize,
-    patience: Duration,
-) -> Result<(Bytes, OwnedSemaphorePermit), Refusal> {
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let length: usize = length.unwrap_or(bytes_max);
-    if length > bytes_max {
-        return Err(Refusal::too_large(bytes_max));
-    }
-    let read = async {
-        let permit = room.take(length).await;
-        (Limited::new(body, bytes_max).collect().await, permit)
-    };
-    match timeout(patience, read).await {
-        Ok((Ok(body), permit)) => Ok((body.to_bytes(), permit)),
-        Ok((Err(error), _)) if error.is::<LengthLimitError>() => Err(Refusal::too_large(bytes_max)),
-        Ok((Err(error), _)) => Err(Refusal::new(StatusCode::BAD_REQUEST, error.to_string())),
-        // The status is not 408, because senders discard data that was refused with any 4xx status
-        // except 429.
-        Err(_) => Err(Refusal::later("the body did not come in time (server_read_timeout)")),
-    }
-}
-
 /// The metrics of requests.
 #[derive(Default)]
-pub struct RequestFigures {
+pub struct RequestMetrics {
     seconds: Mutex<BTreeMap<u16, Histogram>>,
     in_flight: AtomicU64,
 }
 
-impl RequestFigures {
+impl RequestMetrics {
     /// Measures the time of an answer.
     pub async fn measure(&self, answer: impl Future<Output = Response>) -> Response {
         let begun = Instant::now();
@@ -128,19 +75,18 @@ impl RequestFigures {
         let _in_flight = InFlight(&self.in_flight);
         let response = answer.await;
         let mut all = self.seconds.lock().unwrap_or_else(PoisonError::into_inner);
-        let seconds = all.entry(response.status().as_u16());
-        seconds.or_insert_with(|| Histogram::new(Histogram::SECONDS)).observe(begun.elapsed());
+        all.entry(response.status().as_u16()).or_default().observe(begun.elapsed());
         response
     }
 
     /// Writes the metrics. Their names begin with `prefix`.
     pub fn collect(&self, page: &mut Page, prefix: &str) {
-        let name = format!("{prefix}_request_duration_seconds");
-        for (status, seconds) in &*self.seconds.lock().unwrap_or_else(PoisonError::into_inner) {
-            page.histogram(&name, "Time of one request.", &[("status_code", &status.to_string())], seconds);
+        write_metrics! { page,
+            /// Time of one request.
+            histogram(&format!("{prefix}_request_duration_seconds"), status_code) = self.seconds,
+            /// Requests that are being answered.
+            gauge(&format!("{prefix}_inflight_requests")) = self.in_flight,
         }
-        let name = format!("{prefix}_inflight_requests");
-        page.gauge(&name, "Requests that are being answered.", &[], self.in_flight.load(Relaxed) as f64);
     }
 }
 

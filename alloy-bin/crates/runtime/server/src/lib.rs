@@ -5,7 +5,9 @@
 //! | `listener.rs` | accepts connections, and passes on those that are not HTTP |
 //! | `port.rs` | the ports of components that receive data |
 //! | `datagrams.rs` | the kernel's buffer of a UDP port |
-//! | `intake.rs` | the bodies of their requests within a memory limit, refusals, metrics |
+//! | `receiver.rs` | the shell of components to which senders push data |
+//! | `body.rs` | reads and decompresses the bodies of requests, within limits |
+//! | `intake.rs` | refusals and metrics of requests |
 //! | `cors.rs` | the answers to the CORS requests of browsers |
 //! | `routes.rs` | the routes, among them `/-/ready`, `/-/healthy`, `/-/reload`, `/metrics` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
@@ -22,6 +24,7 @@
 //! | `tls.rs` | converts the block to a rustls configuration, again whenever a file changes |
 #![forbid(unsafe_code)]
 
+mod body;
 mod cluster;
 mod components;
 mod cors;
@@ -33,6 +36,8 @@ mod listener;
 mod port;
 mod problems;
 mod process;
+mod receiver;
+mod released;
 mod routes;
 mod settings;
 mod support;
@@ -43,13 +48,16 @@ mod tls;
 mod ui;
 mod zip;
 
+pub use body::{BodyError, RequestLimits, Reservation, Room};
 pub use components::{Component, Components, Details};
 pub use cors::Cors;
 pub use front::{Front, Protection};
-pub use intake::{Refusal, RequestFigures, Room, receive};
-pub use listener::{Divert, Limits, Listener, UNREAD, gives_up};
+pub use intake::{Refusal, RequestMetrics};
+pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
 pub use port::{Listen, Port, PortBlock};
-pub use process::ProcessFigures;
+pub use process::ProcessMetrics;
+pub use receiver::{Intake, Push, PushApi, PushConfig, PushReceiver, push_route};
+pub use released::{ProcessFigures, RequestFigures, receive};
 pub use routes::{Reload, State, router};
 pub use settings::{HttpBlock, TlsBlock};
 pub use support::Support;

@@ -11,13 +11,14 @@ use std::time::Duration;
 use axum::Router;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
@@ -78,6 +79,11 @@ impl Listener {
         Ok(Listener { tcp: TcpListener::bind(address).await?, limits: Limits::default() })
     }
 
+    /// Takes a port that is bound and does not block.
+    pub fn from_std(tcp: std::net::TcpListener) -> std::io::Result<Self> {
+        Ok(Listener { tcp: TcpListener::from_std(tcp)?, limits: Limits::default() })
+    }
+
     /// Replaces the default limits.
     pub fn limited(self, limits: Limits) -> Self {
         Listener { limits, ..self }
@@ -96,57 +102,70 @@ impl Listener {
         divert: Option<Divert>,
         stop: CancellationToken,
     ) {
-        let Listener { tcp, limits: Limits { connections: most, idle, unread, drain } } = self;
+        let Limits { idle, unread, .. } = self.limits;
         let router = router.layer(axum::middleware::from_fn_with_state(front.clone(), authenticate));
+        let certificates = front.clone();
+        self.accept(Some(move || certificates.refresh()), stop.cancelled(), |stream, _| {
+            handle(stream, router.clone(), front.tls(), divert.clone(), (idle, unread), stop.clone())
+        })
+        .await;
+    }
+
+    /// Runs `connect` in a task for each connection until `stop` is ready, then gives the tasks the
+    /// time to drain. `refresh_certificates` is called regularly, on a blocking thread.
+    pub async fn accept<F: Future<Output = ()> + Send + 'static>(
+        self,
+        refresh_certificates: Option<impl FnOnce() + Clone + Send + 'static>,
+        stop: impl Future<Output = ()>,
+        connect: impl Fn(TcpStream, SocketAddr) -> F,
+    ) {
+        let Listener { tcp, limits } = self;
+        let mut stop = std::pin::pin!(stop);
         let mut look = tokio::time::interval(CERTIFICATES_INTERVAL);
-        let room = Arc::new(Semaphore::new(most));
+        let room = Arc::new(Semaphore::new(limits.connections));
         let mut connections = JoinSet::new();
         loop {
-            let permit = tokio::select! {
-                permit = room.clone().acquire_owned() => permit.expect("never closed"),
-                () = stop.cancelled() => break,
-            };
-            let stream = tokio::select! {
-                accepted = tcp.accept() => match accepted {
-                    Ok((stream, _)) => stream,
-                    Err(error) => {
-                        // The usual reason is a lack of file descriptors. The pause keeps the loop
-                        // from spinning.
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                        continue;
-                    }
-                },
-                _ = look.tick() => {
-                    let front = front.clone();
-                    tokio::task::spawn_blocking(move || front.refresh());
+            let next = async { (room.clone().acquire_owned().await, tcp.accept().await) };
+            let (permit, accepted) = tokio::select! {
+                next = next => next,
+                _ = look.tick(), if refresh_certificates.is_some() => {
+                    refresh_certificates.clone().map(tokio::task::spawn_blocking);
                     continue;
                 }
-                () = stop.cancelled() => break,
+                () = &mut stop => break,
             };
-            let (router, divert, stop) = (router.clone(), divert.clone(), stop.clone());
-            let tls = front.tls().map(TlsAcceptor::from);
-            connections.spawn(async move {
-                let _permit = permit;
-                handle(stream, router, tls, divert, (idle, unread), stop).await;
-            });
+            match accepted {
+                Ok((stream, client)) => {
+                    let _ = stream.set_nodelay(true);
+                    let connection = connect(stream, client);
+                    connections.spawn(async move {
+                        let _permit = permit;
+                        connection.await;
+                    });
+                }
+                Err(error) => {
+                    // The usual reason is a lack of file descriptors. The pause keeps the loop
+                    // from spinning.
+                    tracing::warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            }
             while connections.try_join_next().is_some() {}
         }
         // Closing the socket refuses new connections at once, so that their clients do not wait in vain.
         drop(tcp);
-        let _ = timeout(drain, async { while connections.join_next().await.is_some() {} }).await;
+        let _ = timeout(limits.drain, async { while connections.join_next().await.is_some() {} }).await;
     }
 }
 
 async fn handle(
     mut stream: TcpStream,
     router: Router,
-    tls: Option<TlsAcceptor>,
+    tls: Option<Arc<ServerConfig>>,
     divert: Option<Divert>,
     (idle, unread): (Duration, Duration),
     stop: CancellationToken,
 ) {
-    let _ = stream.set_nodelay(true);
     if divert.is_some() || tls.is_some() {
         let Ok(Ok(head)) =
             timeout(HEAD_TIMEOUT, head(&stream, divert.as_ref().map(|divert| divert.magic))).await
@@ -170,15 +189,20 @@ async fn handle(
         }
     }
     let stream = gives_up(stream, unread);
-    match tls {
-        None => answer(stream, router, idle, stop).await,
-        Some(tls) => match timeout(HEAD_TIMEOUT, tls.accept(stream)).await {
-            Ok(Ok(stream)) => answer(stream, router, idle, stop).await,
-            // The cause is the client's version, certificate or timeout. The client was informed by an alert.
-            Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake has failed"),
-            Err(_) => {}
-        },
+    let Some(tls) = tls else { return answer(stream, router, idle, stop).await };
+    if let Some(stream) = handshake(stream, tls).await {
+        answer(stream, router, idle, stop).await;
     }
+}
+
+/// Makes the TLS handshake with a client. Returns `None` if it fails or takes too long.
+pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    tls: Arc<ServerConfig>,
+) -> Option<TlsStream<S>> {
+    let accepted = timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await.ok()?;
+    // The cause is the client's version, certificate or timeout. The client was informed by an alert.
+    accepted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake has failed")).ok()
 }
 
 /// Wraps a connection so that writing fails if the client reads nothing for this time.

@@ -20,6 +20,7 @@ const PORT: u16 = 8080;
 const READ: Duration = Duration::from_secs(30);
 const WRITE: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(120);
+const DRAIN: Duration = Duration::from_secs(30);
 
 /// The arguments of the `http` block of a component, with Alloy's names and defaults.
 pub struct PortBlock {
@@ -89,6 +90,13 @@ impl Listen {
         let is_bare = host.contains(':') && !host.starts_with('[');
         let host = if is_bare { format!("[{host}]") } else { host };
         Listen { host, port, limits }
+    }
+
+    /// Reads the argument `graceful_shutdown_timeout`.
+    pub fn read_drain(&mut self, body: &mut Body<'_>) {
+        let drain = body.optional("graceful_shutdown_timeout", DRAIN);
+        // Converted configurations have zeros, which stand for the default.
+        self.limits.drain = if drain.is_zero() { DRAIN } else { drain };
     }
 
     /// Opens the port. Without a host, it is open on all IPv6 and IPv4 addresses.

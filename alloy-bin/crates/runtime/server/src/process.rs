@@ -5,9 +5,9 @@ use std::fs;
 use alloy_formats::telemetry::{Collect, Page};
 
 /// The collector. It reads `/proc/self` at each scrape; a system without this folder has no such metrics.
-pub struct ProcessFigures;
+pub struct ProcessMetrics;
 
-impl Collect for ProcessFigures {
+impl Collect for ProcessMetrics {
     fn collect(&self, page: &mut Page) {
         let Some(usage) = Usage::of(&fs::read_to_string("/proc/self/stat").unwrap_or_default()) else {
             return;
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn this_process_has_all_of_it() {
         let mut page = Page::default();
-        ProcessFigures.collect(&mut page);
+        ProcessMetrics.collect(&mut page);
         for name in
             ["cpu_seconds_total", "resident_memory_bytes", "start_time_seconds", "open_fds", "max_fds"]
         {

@@ -68,7 +68,7 @@ impl Decode for Server {
             let message = format!("must be above zero and at most {}", ByteSize(PAYLOAD_BYTES_MAX));
             body.error_at("max_allowed_payload_size", message);
         }
-        let limits = Limits { connections: CONNECTIONS, drain: super::HAND_ON, ..Limits::default() };
+        let limits = Limits { connections: CONNECTIONS, drain: super::intake::HAND_ON, ..Limits::default() };
         Server {
             listen: Listen::new(host, port, limits),
             origins: body.optional("cors_allowed_origins", Vec::new()),

@@ -2,16 +2,19 @@
 
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
+use super::arguments::{Arguments, Output};
 use super::*;
-use alloy_component::{ConsumeError, Consumer, Health};
+use alloy_component::{Component, ConsumeError, Consumer, Health};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch};
 use alloy_otlp::print_otlp;
 use alloy_server::Listener;
@@ -96,19 +99,14 @@ impl Page {
             decode(&format!("output {{ }}\n{arguments}")).unwrap_or_else(|error| panic!("{error}"));
         let taker = Arc::new(Taker::default());
         arguments.output = Output { logs: vec![taker.clone()], traces: vec![taker.clone()] };
-        let (listen, settings) = taken_apart(arguments, "faro.receiver.a");
-        let (id, health): (Arc<str>, _) = ("faro.receiver.a".into(), Health::default());
-        let intake = Arc::new(Intake::new(&id, health.clone(), settings));
-        let port = Port::new(id.clone(), health.clone(), listen, Protection::default());
-        let component = Arc::new(Receiver { id, port, intake });
+        let health = Health::default();
+        let component = Arc::new(Receiver::new(arguments, "faro.receiver.a".into(), health.clone()).unwrap());
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.address().unwrap();
         let stop = CancellationToken::new();
         tokio::spawn({
             let (component, stop) = (component.clone(), stop.clone());
-            async move {
-                component.port.serve_on(listener, router(component.intake.clone()), stop).await;
-            }
+            async move { component.serve_on(listener, stop).await }
         });
         Page { address, taker, component, health, stop }
     }
@@ -188,7 +186,7 @@ async fn a_page_is_told_to_try_again_if_a_receiver_has_no_room() {
     page.taker.is_full.store(false, Relaxed);
     assert_eq!(page.post(body).await, 202);
     assert_eq!((page.taker.texts().len(), page.health.trouble()), (1, None));
-    let mut metrics = super::Page::default();
+    let mut metrics = alloy_formats::telemetry::Page::default();
     page.component.collect(&mut metrics);
     let metrics = metrics.render();
     for line in [

@@ -36,7 +36,6 @@ pub struct Bounds {
 }
 
 const MESSAGE_BYTES: u64 = 100 << 20;
-const DRAIN: Duration = Duration::from_secs(30);
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
@@ -49,8 +48,7 @@ impl Decode for Arguments {
         if bytes > u32::MAX.into() {
             body.error_at("max_send_message_size", "must be below 4GiB");
         }
-        let drain = body.optional("graceful_shutdown_timeout", DRAIN);
-        listen.limits.drain = if drain.is_zero() { DRAIN } else { drain };
+        listen.read_drain(body);
         Arguments {
             forward_to: body.required("forward_to"),
             listen,

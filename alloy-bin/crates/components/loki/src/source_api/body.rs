@@ -1,17 +1,14 @@
 //! Converts the body of a request to streams. The decompressed size is limited, whatever length the
 //! body claims to have.
 
-use std::io::{self, Read};
-
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use flate2::read::{DeflateDecoder, MultiGzDecoder};
 
 use alloy_formats::telemetry::LogEntry;
 use alloy_formats::{
-    LokiRequestError, PushedStream, decompress, decompressed_len, read_loki_json, read_loki_push,
+    Compression, LokiRequestError, PushedStream, decompressed_len, read_loki_json, read_loki_push,
 };
-use alloy_server::Refusal;
+use alloy_server::{Refusal, RequestLimits};
 
 /// The maximum ratio between the decompressed and the compressed size of deflate.
 const DEFLATE_RATIO_MAX: usize = 1032;
@@ -25,15 +22,8 @@ const LINES_MIN: usize = 1000;
 /// The format of a body.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Form {
-    packing: Packing,
+    packing: Compression,
     content: Content,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Packing {
-    None,
-    Gzip,
-    Deflate,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -63,9 +53,9 @@ impl Form {
             match headers.get(header::CONTENT_ENCODING).map_or(b"".as_slice(), |name| name.as_bytes()) {
                 // Protobuf is always compressed with snappy, even if the header does not mention
                 // it, as in Loki.
-                b"" | b"snappy" | b"identity" => Packing::None,
-                b"gzip" => Packing::Gzip,
-                b"deflate" => Packing::Deflate,
+                b"" | b"snappy" | b"identity" => Compression::None,
+                b"gzip" => Compression::Gzip,
+                b"deflate" => Compression::Deflate,
                 other => {
                     let other = String::from_utf8_lossy(other);
                     let reason =
@@ -80,8 +70,8 @@ impl Form {
     /// advance.
     pub(super) fn cost(self, body: &[u8], bytes_max: usize) -> usize {
         let unpacked = match (self.packing, self.content) {
-            (Packing::None, Content::Protobuf) => decompressed_len(body).unwrap_or_default(),
-            (Packing::None, _) => body.len(),
+            (Compression::None, Content::Protobuf) => decompressed_len(body).unwrap_or_default(),
+            (Compression::None, _) => body.len(),
             // The decompressed data is again compressed, with snappy.
             (_, Content::Protobuf) => bytes_max,
             _ => body.len().saturating_mul(DEFLATE_RATIO_MAX),
@@ -92,45 +82,18 @@ impl Form {
     }
 
     /// Decompresses and reads the body.
-    pub(super) fn read(self, body: Bytes, bytes_max: usize) -> Result<Vec<PushedStream>, Refusal> {
-        let body = match self.packing {
-            Packing::None => body,
-            Packing::Gzip => unpack(MultiGzDecoder::new(&*body), bytes_max)?,
-            Packing::Deflate => unpack(DeflateDecoder::new(&*body), bytes_max)?,
-        };
+    pub(super) fn read(self, body: Bytes, limits: &RequestLimits) -> Result<Vec<PushedStream>, Refusal> {
+        let body = limits.unpack(body, self.packing)?;
         let lines_max = |body: &Bytes| (body.len() / BYTES_PER_LINE_MIN).max(LINES_MIN);
         match self.content {
             Content::Protobuf => {
-                let length = decompressed_len(&body).ok_or_else(not_snappy)?;
-                if length > bytes_max {
-                    return Err(too_large(bytes_max));
-                }
-                let body = Bytes::from(decompress(&body).ok_or_else(not_snappy)?);
+                let body = limits.unpack_snappy(&body)?;
                 read_loki_push(&body, lines_max(&body)).map_err(refused)
             }
             Content::Json => read_loki_json(&body, lines_max(&body)).map_err(refused),
             Content::Lines => Ok(vec![PushedStream { labels: Ok(Vec::new()), entries: lines(&body) }]),
         }
     }
-}
-
-fn unpack(packed: impl Read, bytes_max: usize) -> Result<Bytes, Refusal> {
-    let mut unpacked = Vec::new();
-    let wrong = |error: io::Error| {
-        Refusal::new(StatusCode::BAD_REQUEST, format!("the body can't be unpacked: {error}"))
-    };
-    packed.take(bytes_max as u64 + 1).read_to_end(&mut unpacked).map_err(wrong)?;
-    if unpacked.len() > bytes_max { Err(too_large(bytes_max)) } else { Ok(unpacked.into()) }
-}
-
-/// Refuses a body with the name of the argument that limits it.
-pub(super) fn too_large(bytes_max: usize) -> Refusal {
-    let reason = format!("the request has more than {bytes_max} bytes (max_send_message_size)");
-    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
-}
-
-fn not_snappy() -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, "the body is no block of snappy")
 }
 
 fn refused(error: LokiRequestError) -> Refusal {

@@ -2,19 +2,22 @@
 
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
+use super::arguments::Arguments;
 use super::*;
-use alloy_component::{ConsumeError, Consumer, Health, LogsReceiver};
+use alloy_component::{Component, ConsumeError, Consumer, Health, LogsReceiver};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, TENANT_LABEL};
+use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Page, TENANT_LABEL};
 use alloy_formats::{LokiPushEncoder, compress};
 use alloy_server::Listener;
 
@@ -80,20 +83,15 @@ impl Api {
         let taker = Arc::new(taker);
         let mut arguments = arguments(inside).unwrap_or_else(|error| panic!("{error}"));
         arguments.forward_to = vec![taker.clone() as LogsReceiver];
-        let (listen, protection, now) = taken_apart(arguments).unwrap();
-        let (id, health): (Arc<str>, _) = ("loki.source.api.a".into(), Health::default());
-        let intake = Arc::new(Intake::new(&id, health.clone(), now));
+        let health = Health::default();
         let component =
-            Arc::new(SourceApi { port: Port::new(id, health.clone(), listen, protection), intake });
+            Arc::new(SourceApi::new(arguments, "loki.source.api.a".into(), health.clone()).unwrap());
         let listener = Listener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.address().unwrap();
         let stop = CancellationToken::new();
         let serving = tokio::spawn({
             let (component, stop) = (component.clone(), stop.clone());
-            async move {
-                let routes = router(component.intake.clone());
-                component.port.serve_on(listener, routes, stop).await
-            }
+            async move { component.serve_on(listener, stop).await }
         });
         Api { address, health, taker, component, stop, serving }
     }
@@ -230,7 +228,7 @@ async fn what_is_wrong_or_too_large_is_said_and_nothing_of_it_is_taken() {
         (&[], zeros.clone(), 413, "more than 1048576 bytes"),
         (&[gzip_header], gzip(&zeros), 413, "more than 1048576 bytes"),
         (&[JSON, gzip_header], gzip(&zeros), 413, "more than 1048576 bytes"),
-        (&[JSON, gzip_header], b"no gzip".to_vec(), 400, "can't be unpacked"),
+        (&[JSON, gzip_header], b"no gzip".to_vec(), 400, "not compressed as it says"),
         (&[JSON], b"{".to_vec(), 400, "is no JSON of a push"),
         (&[("content-encoding", "br")], b"x".to_vec(), 415, "\"br\" is not supported"),
         (&[], protobuf(&[], &["x"]), 400, "a stream without labels"),

@@ -122,7 +122,7 @@ async fn message(
     signal: Signal,
     compression: Compression,
     body: Incoming,
-) -> Result<(OtlpBatch, super::ingest::Room), Refusal> {
+) -> Result<(OtlpBatch, alloy_server::Reservation), Refusal> {
     let bytes_max = settings.message_bytes_max;
     let (body, mut room) = ingest.read(body, bytes_max + PREFIX_BYTES, PATIENCE).await?;
     let (is_compressed, message) = unframe(&body).map_err(Refusal::Malformed)?;

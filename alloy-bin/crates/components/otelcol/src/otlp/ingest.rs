@@ -3,26 +3,24 @@
 //! later.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt as _;
+use bytes::Bytes;
 use hyper::body::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::Output;
 use alloy_component::ConsumeError;
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_formats::{Compression, UnpackError, unpack};
 use alloy_otlp::{check_otlp, otlp_from_json};
+use alloy_server::{BodyError, Reservation, Room};
 
 /// Memory limit for all requests of a receiver, in bytes. It includes the data as received and
 /// after decompression. Six of the largest requests that HTTP accepts by default fit into it.
 pub(super) const MEMORY_BYTES: usize = 128 << 20;
-/// The unit in which memory is counted.
-const UNIT_BYTES: usize = 1 << 10;
 /// Size from which on messages are decompressed and checked on a thread for blocking work.
 const LARGE_BYTES: usize = 256 << 10;
 /// Time after which a client may retry if the reason takes a while to change, such as a full log or
@@ -34,23 +32,32 @@ const SOON: Duration = Duration::from_secs(1);
 /// The part of a receiver between its ports and its consumers.
 pub struct Ingest {
     output: Mutex<Output>,
-    memory: Arc<Semaphore>,
-    memory_bytes: usize,
+    memory: Room,
     /// Limit for the number of messages that are decompressed at the same time. Their memory is
     /// only known afterwards.
     unpacking: Semaphore,
     /// Cancelled when no new messages are accepted.
     pub(super) draining: CancellationToken,
-    figures: Figures,
+    metrics: IngestMetrics,
 }
 
-/// The numbers of accepted and refused items by transport and signal, and of requests by result.
-#[derive(Default)]
-pub struct Figures {
-    accepted: [[AtomicU64; 3]; 2],
-    refused: [[AtomicU64; 3]; 2],
-    requests: [[AtomicU64; 5]; 2],
+metrics! {
+    /// The numbers of accepted and refused items by signal and transport, and of requests by result.
+    #[derive(Default)]
+    pub struct IngestMetrics {
+        accepted: [[AtomicU64; 2]; 3],
+        refused: [[AtomicU64; 2]; 3],
+        /// Requests by what became of them.
+        requests: [[AtomicU64; 5]; 2] = counter(
+            "alloy_otelcol_receiver_requests_total",
+            transport = TRANSPORTS,
+            outcome = ["ok", "malformed", "too_large", "full", "unavailable"]
+        ),
+    }
 }
+
+/// The names of the variants of [`Transport`].
+const TRANSPORTS: [&str; 2] = ["grpc", "http"];
 
 /// The transport of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,6 +88,16 @@ pub(super) enum Refusal {
     TimedOut(String),
 }
 
+impl From<BodyError> for Refusal {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLarge(_) => Refusal::TooLarge(error.to_string()),
+            BodyError::NoRoom => Refusal::Full(error.to_string(), SOON),
+            _ => Refusal::TimedOut(error.to_string()),
+        }
+    }
+}
+
 impl Ingest {
     /// Creates an ingest that passes messages to `output`.
     pub fn new(output: Output) -> Self {
@@ -92,11 +109,10 @@ impl Ingest {
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         Ingest {
             output: Mutex::new(output),
-            memory: Arc::new(Semaphore::new(memory_bytes / UNIT_BYTES)),
-            memory_bytes,
+            memory: Room::new(memory_bytes),
             unpacking: Semaphore::new(workers),
             draining: CancellationToken::new(),
-            figures: Figures::default(),
+            metrics: IngestMetrics::default(),
         }
     }
 
@@ -113,41 +129,12 @@ impl Ingest {
     /// Reads the body of a request.
     pub(super) async fn read(
         &self,
-        mut body: Incoming,
+        body: Incoming,
         bytes_max: usize,
         patience: Duration,
-    ) -> Result<(Bytes, Room), Refusal> {
-        let too_large = || Refusal::TooLarge(format!("the request has more than {bytes_max} bytes"));
-        let mut room = self.room();
-        let length = hyper::body::Body::size_hint(&body).lower();
-        if length > bytes_max as u64 {
-            return Err(too_large());
-        }
-        let reading = async {
-            let mut first = Bytes::new();
-            let mut all = BytesMut::new();
-            while let Some(frame) = body.frame().await {
-                let frame = frame
-                    .map_err(|error| Refusal::TimedOut(format!("the request was broken off: {error}")))?;
-                let Ok(data) = frame.into_data() else { continue };
-                let bytes = first.len() + all.len() + data.len();
-                if bytes > bytes_max {
-                    return Err(too_large());
-                }
-                room.grow_to(bytes)?;
-                if first.is_empty() && all.is_empty() {
-                    first = data;
-                } else {
-                    if all.is_empty() {
-                        all.reserve((length as usize).max(bytes));
-                        all.extend_from_slice(&std::mem::take(&mut first));
-                    }
-                    all.extend_from_slice(&data);
-                }
-            }
-            Ok(if all.is_empty() { first } else { all.freeze() })
-        };
-        let body = match tokio::time::timeout(patience, reading).await {
+    ) -> Result<(Bytes, Reservation), Refusal> {
+        let mut room = self.memory.reservation();
+        let body = match tokio::time::timeout(patience, room.read(body, bytes_max)).await {
             Ok(body) => body?,
             Err(_) => return Err(Refusal::TimedOut(format!("the request did not come within {patience:?}"))),
         };
@@ -161,7 +148,7 @@ impl Ingest {
         body: Bytes,
         compression: Compression,
         bytes_max: usize,
-        room: &mut Room,
+        room: &mut Reservation,
     ) -> Result<OtlpBatch, Refusal> {
         let read = move |plain: Bytes| match encoding {
             Encoding::Protobuf => check_otlp(signal, plain).map_err(|error| error.to_string()),
@@ -181,7 +168,7 @@ impl Ingest {
         body: Bytes,
         compression: Compression,
         bytes_max: usize,
-        room: &mut Room,
+        room: &mut Reservation,
     ) -> Result<OtlpBatch, Refusal> {
         let _turn = match is_copied {
             true => Some(self.unpacking.acquire().await.expect("never closed")),
@@ -255,80 +242,27 @@ impl Ingest {
             Err(Refusal::Full(..)) => 3,
             Err(Refusal::Unavailable(..) | Refusal::TimedOut(_)) => 4,
         };
-        let figures = &self.figures;
-        figures.requests[transport as usize][kind].fetch_add(1, Ordering::Relaxed);
-        let by_items = if answer.is_ok() { &figures.accepted } else { &figures.refused };
-        by_items[transport as usize][signal as usize].fetch_add(items.into(), Ordering::Relaxed);
-    }
-
-    fn room(&self) -> Room {
-        Room { memory: self.memory.clone(), held: None, units: 0 }
+        let metrics = &self.metrics;
+        metrics.requests[transport as usize][kind].fetch_add(1, Ordering::Relaxed);
+        let by_items = if answer.is_ok() { &metrics.accepted } else { &metrics.refused };
+        by_items[signal as usize][transport as usize].fetch_add(items.into(), Ordering::Relaxed);
     }
 
     /// Writes the receiver's metrics.
     pub fn collect(&self, page: &mut Page) {
-        const ITEMS: [&str; 3] = ["metric_points", "log_records", "spans"];
-        for (transport, name) in ["grpc", "http"].into_iter().enumerate() {
-            for (signal, items) in ITEMS.into_iter().enumerate() {
-                let labels = [("transport", name)];
-                let value = |all: &[[AtomicU64; 3]; 2]| all[transport][signal].load(Ordering::Relaxed);
-                page.counter(
-                    &format!("otelcol_receiver_accepted_{items}_total"),
-                    "Items that are in custody.",
-                    &labels,
-                    value(&self.figures.accepted),
-                );
-                page.counter(
-                    &format!("otelcol_receiver_refused_{items}_total"),
-                    "Items that were read and not taken.",
-                    &labels,
-                    value(&self.figures.refused),
-                );
-            }
-            for (kind, outcome) in
-                ["ok", "malformed", "too_large", "full", "unavailable"].into_iter().enumerate()
-            {
-                page.counter(
-                    "alloy_otelcol_receiver_requests_total",
-                    "Requests by what became of them.",
-                    &[("transport", name), ("outcome", outcome)],
-                    self.figures.requests[transport][kind].load(Ordering::Relaxed),
-                );
+        self.metrics.collect(page);
+        let IngestMetrics { accepted, refused, .. } = &self.metrics;
+        for (signal, items) in ["metric_points", "log_records", "spans"].into_iter().enumerate() {
+            write_metrics! { page,
+                /// Items that are in custody.
+                counter(&format!("otelcol_receiver_accepted_{items}_total"), transport = TRANSPORTS) = accepted[signal],
+                /// Items that were read and not taken.
+                counter(&format!("otelcol_receiver_refused_{items}_total"), transport = TRANSPORTS) = refused[signal],
             }
         }
-        let free = self.memory.available_permits() * UNIT_BYTES;
-        page.gauge(
-            "alloy_otelcol_receiver_request_bytes",
-            "Memory of requests that are not answered yet.",
-            &[],
-            (self.memory_bytes - free) as f64,
-        );
-    }
-}
-
-/// A request's share of the memory, which is released when the value is dropped.
-pub(super) struct Room {
-    memory: Arc<Semaphore>,
-    held: Option<OwnedSemaphorePermit>,
-    units: usize,
-}
-
-impl Room {
-    fn grow_to(&mut self, bytes: usize) -> Result<(), Refusal> {
-        let units = bytes.div_ceil(UNIT_BYTES);
-        if units <= self.units {
-            return Ok(());
+        write_metrics! { page,
+            /// Memory of requests that are not answered yet.
+            gauge("alloy_otelcol_receiver_request_bytes") = self.memory.used_bytes(),
         }
-        let more = u32::try_from(units - self.units).expect("a request is limited far below 4 TiB");
-        let Ok(permit) = self.memory.clone().try_acquire_many_owned(more) else {
-            let reason = "too many requests are under way: the receiver's memory is used up";
-            return Err(Refusal::Full(reason.to_owned(), SOON));
-        };
-        match &mut self.held {
-            Some(held) => held.merge(permit),
-            None => self.held = Some(permit),
-        }
-        self.units = units;
-        Ok(())
     }
 }

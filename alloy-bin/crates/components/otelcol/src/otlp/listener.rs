@@ -13,22 +13,17 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 use super::settings::Keepalive;
-use alloy_server::{Tls, TlsBlock, UNREAD, gives_up};
+use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, gives_up, handshake};
 
 /// Largest number of open connections of a port. Each uses about 20 KiB and a file descriptor.
 /// Further connections wait in the kernel's queue.
 const CONNECTIONS_MAX: usize = 4096;
-/// Longest time that a TLS handshake may take.
-const HANDSHAKE: Duration = Duration::from_secs(30);
 /// Largest size of the headers of one request.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 /// Time during which clients with open HTTP/1 connections are asked to disconnect. A client that
@@ -36,8 +31,6 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 const NOTICE: Duration = Duration::from_millis(500);
 /// Longest time that current requests may take when the component stops.
 const DRAIN: Duration = Duration::from_secs(5);
-/// Interval at which certificate files are checked for changes.
-const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The address of the client, which is an extension of its requests.
 #[derive(Debug, Clone, Copy)]
@@ -97,81 +90,51 @@ impl Port {
     /// Serves requests until `stop`, and then stops in the two steps that the module describes.
     pub(super) async fn serve<F>(
         &self,
-        answer: impl Fn(Request<Incoming>) -> F + Clone + Send + 'static,
+        answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
         stop: CancellationToken,
     ) where
         F: Future<Output = Response<Reply>> + Send + 'static,
     {
         let tcp = self.tcp.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(tcp) = tcp.and_then(|tcp| TcpListener::from_std(tcp).ok()) else { return };
-        let mut look = tokio::time::interval(CERTIFICATES_INTERVAL);
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let mut connections = JoinSet::new();
+        let Some(listener) = tcp.and_then(|tcp| Listener::from_std(tcp).ok()) else { return };
+        let listener =
+            listener.limited(Limits { connections: CONNECTIONS_MAX, drain: DRAIN, ..Limits::default() });
         let closing = CancellationToken::new();
-        let mut notice = std::pin::pin!(async {
+        let notice = async {
             stop.cancelled().await;
             if !self.manners.is_grpc {
                 tokio::time::sleep(NOTICE).await;
             }
-        });
-        loop {
-            let permit = room.clone().acquire_owned();
-            let accepted = async { (permit.await, tcp.accept().await) };
-            let (permit, stream, client) = tokio::select! {
-                (permit, accepted) = accepted => match accepted {
-                    // A port for IPv6 shows IPv4 clients as `::ffff:10.0.0.1`.
-                    Ok((stream, client)) => (permit, stream, Client(client.ip().to_canonical())),
-                    Err(error) => {
-                        // The usual reason is a lack of file descriptors. The pause prevents a busy
-                        // loop.
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                        continue;
-                    }
-                },
-                _ = look.tick(), if self.tls.is_some() => {
-                    let tls = self.tls.clone();
-                    tokio::task::spawn_blocking(move || tls.map(|tls| tls.refresh()));
-                    continue;
-                }
-                () = notice.as_mut() => break,
-            };
-            let (tls, manners) = (self.tls.clone(), self.manners.clone());
-            let (answer, closing) = (answer.clone(), closing.clone());
+            closing.cancel();
+        };
+        let refresh = self.tls.clone().map(|tls| move || tls.refresh());
+        let accepting = listener.accept(refresh, notice, |stream, client| {
+            // A port for IPv6 shows IPv4 clients as `::ffff:10.0.0.1`.
+            let client = Client(client.ip().to_canonical());
+            let answer = answer.clone();
             let answer = move |mut request: Request<Incoming>| {
                 request.extensions_mut().insert(client);
                 answer(request)
             };
-            connections.spawn(async move {
-                let _permit = permit;
-                connect(stream, tls, &manners, answer, closing).await;
-            });
-            while connections.try_join_next().is_some() {}
-        }
-        drop(tcp);
-        closing.cancel();
-        let _ = timeout(DRAIN, async { while connections.join_next().await.is_some() {} }).await;
+            connect(stream, self.tls.clone(), self.manners.clone(), answer, closing.clone())
+        });
+        accepting.await;
     }
 }
 
 async fn connect<F>(
     stream: TcpStream,
     tls: Option<Arc<Tls>>,
-    manners: &Manners,
+    manners: Manners,
     answer: impl Fn(Request<Incoming>) -> F + Clone + Send + 'static,
     closing: CancellationToken,
 ) where
     F: Future<Output = Response<Reply>> + Send + 'static,
 {
-    let _ = stream.set_nodelay(true);
     let stream = gives_up(stream, UNREAD);
-    let Some(tls) = tls else { return talk(TokioIo::new(stream), manners, answer, closing).await };
-    match timeout(HANDSHAKE, TlsAcceptor::from(tls.config()).accept(stream)).await {
-        Ok(Ok(stream)) => talk(TokioIo::new(stream), manners, answer, closing).await,
-        // The client's TLS version or certificate is not accepted, or the client gave up. A TLS
-        // alert has informed it.
-        Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake has failed"),
-        Err(_) => {}
+    let Some(tls) = tls else { return talk(TokioIo::new(stream), &manners, answer, closing).await };
+    if let Some(stream) = handshake(stream, tls.config()).await {
+        talk(TokioIo::new(stream), &manners, answer, closing).await;
     }
 }
 

@@ -41,7 +41,7 @@ pub use auth::{Handler, sensitive};
 pub use client::{ClientBlock, ClientTls, Common};
 pub(crate) use client::{grpc_urls, read_grpc_client};
 pub use exporter::{Balance, Destination, Exporter};
-pub use ingest::{Figures, Ingest};
+pub use ingest::{Ingest, IngestMetrics, IngestMetrics as Figures};
 pub use listener::Port;
 pub use packets::Packets;
 pub use settings::{GrpcSettings, HttpSettings};

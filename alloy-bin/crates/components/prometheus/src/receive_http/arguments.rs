@@ -25,8 +25,6 @@ pub struct Arguments {
     pub with_metadata: bool,
 }
 
-const DRAIN: Duration = Duration::from_secs(30);
-
 /// The versions with the names that the configuration and senders use.
 pub(super) const MESSAGES: [(&str, RemoteWriteVersion); 2] = [
     ("prometheus.WriteRequest", RemoteWriteVersion::First),
@@ -37,9 +35,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         meaningless(body, &[("grpc", "samples come over HTTP only, as in Alloy")]);
         let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
-        let drain = body.optional("graceful_shutdown_timeout", DRAIN);
-        // Converted configurations have zeros, which stand for the default.
-        listen.limits.drain = if drain.is_zero() { DRAIN } else { drain };
+        listen.read_drain(body);
         let name = "accepted_remote_write_protobuf_messages";
         let names: Vec<String> = body.optional(name, MESSAGES.map(|(name, _)| name.to_owned()).into());
         let version =

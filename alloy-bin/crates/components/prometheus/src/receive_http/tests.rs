@@ -1,18 +1,20 @@
 //! Tests of the component from the point of view of its senders.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
+use async_trait::async_trait;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use http_body_util::BodyExt as _;
 use tokio::sync::{Notify, Semaphore};
 use tower_service::Service as _;
 
+use super::arguments::Arguments;
 use super::*;
-use alloy_component::{ConsumeError, Consumer, Health, MetricsReceiver};
+use alloy_component::{Component, ConsumeError, Consumer, Health, MetricsReceiver};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};
-use alloy_formats::telemetry::{Labels, Metadata, MetricType, SampleBatch};
+use alloy_formats::telemetry::{Labels, Metadata, MetricType, Page, SampleBatch};
 use alloy_formats::{
     REMOTE_WRITE_2_HEADERS, REMOTE_WRITE_HEADERS, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress,
 };
@@ -53,7 +55,7 @@ impl Consumer<SampleBatch> for Taker {
 struct Api {
     taker: Arc<Taker>,
     health: Health,
-    intake: Arc<Intake>,
+    component: ReceiveHttp,
 }
 
 impl Api {
@@ -63,10 +65,10 @@ impl Api {
         let taker = Arc::new(taker);
         let mut arguments = arguments(inside).unwrap_or_else(|error| panic!("{error}"));
         arguments.forward_to = vec![taker.clone() as MetricsReceiver];
-        let (_, _, now) = taken_apart(arguments).unwrap();
         let health = Health::default();
-        let intake = Arc::new(Intake::new("prometheus.receive_http.a", health.clone(), now));
-        Api { taker, health, intake }
+        let component =
+            ReceiveHttp::new(arguments, "prometheus.receive_http.a".into(), health.clone()).unwrap();
+        Api { taker, health, component }
     }
 
     async fn send(&self, headers: &[(&str, &str)], body: impl Into<Body>) -> Response<Body> {
@@ -75,7 +77,7 @@ impl Api {
             request = request.header(*name, *value);
         }
         let request = request.body(body.into()).unwrap();
-        router(self.intake.clone()).call(request).await.unwrap()
+        self.component.router().call(request).await.unwrap()
     }
 
     /// Sends a request and returns the status and the text of the answer.
@@ -170,7 +172,7 @@ async fn a_receiver_without_room_is_said_to_the_sender_and_shown() {
     assert_eq!(api.post(&[], first(&["a"])).await.0, 204);
     assert_eq!(api.health.trouble(), None);
     let mut page = Page::default();
-    api.intake.collect(&mut page);
+    api.component.collect(&mut page);
     let page = page.render();
     for line in [
         "prometheus_receive_http_request_duration_seconds_count{status_code=\"503\"} 1",
