@@ -3,19 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export};
-use alloy_config::{Body, ByteSize, Decode, Value};
+use alloy_component::{ConsumeError, Context, ExportType, export};
+use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
-    self, Batching, EndpointBlock, Form, Group, OnTooManyRequests, Outbox, Piece, Rejection, Retry, WalBlock,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Rejection, Retry, Sink, SinkArguments,
+    SinkComponent, WalBlock,
 };
-use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL};
+use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
 
 /// The arguments of the block.
@@ -32,9 +30,7 @@ struct EndpointArguments {
     common: EndpointBlock,
     batch_size: ByteSize,
     batch_wait: Duration,
-    min_backoff: Duration,
-    max_backoff: Duration,
-    retry_on_http_429: bool,
+    retry: Retry,
     tenant_id: Option<String>,
 }
 
@@ -42,16 +38,17 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         let streams = "what came for other streams would be lost: leave it out, and limit streams in Loki";
         alloy_config::only(body, "max_streams", 0, streams);
-        let arguments = Arguments {
+        Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
-            endpoints: body.blocks("endpoint"),
+            endpoints: EndpointBlock::read_all(body),
             wal: body.block("wal").unwrap_or_default(),
-        };
-        if arguments.endpoints.is_empty() {
-            body.error("missing required block \"endpoint\"");
         }
-        EndpointBlock::check_names(body, arguments.endpoints.iter().map(|endpoint| &endpoint.common));
-        arguments
+    }
+}
+
+impl AsRef<EndpointBlock> for EndpointArguments {
+    fn as_ref(&self) -> &EndpointBlock {
+        &self.common
     }
 }
 
@@ -68,16 +65,9 @@ impl Decode for EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
             batch_size: body.optional("batch_size", ByteSize(1 << 20)),
             batch_wait: body.optional("batch_wait", Duration::from_secs(1)),
-            min_backoff: body.optional("min_backoff_period", Duration::from_millis(500)),
-            max_backoff: body.optional("max_backoff_period", MAX_BACKOFF),
-            retry_on_http_429: body.optional("retry_on_http_429", true),
+            retry: Retry::read(body),
             tenant_id: body.optional("tenant_id", None),
         };
-        alloy_config::check_backoff(
-            body,
-            ("min_backoff_period", arguments.min_backoff),
-            ("max_backoff_period", arguments.max_backoff),
-        );
         if arguments.batch_size.0 == 0 {
             body.error_at("batch_size", "must be above zero");
         }
@@ -87,10 +77,6 @@ impl Decode for EndpointArguments {
 
 /// The maximum number of simultaneous requests to each endpoint.
 const LANES: usize = 4;
-/// The longest wait between two attempts. With Alloy's five minutes it would take as long to notice
-/// that an endpoint works again. One small request every half minute does not harm an endpoint that
-/// does not work yet.
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Returns the size by which a request is limited: its uncompressed size, as in Promtail and Alloy.
 /// Inside Loki, requests are passed on uncompressed in messages of at most 4 MiB.
@@ -99,13 +85,10 @@ fn plain_bytes(body: &Bytes) -> usize {
 }
 
 /// The `loki.write` component.
-pub struct Write {
-    arguments: Arguments,
-    endpoints: Arc<Endpoints>,
-}
+pub type Write = SinkComponent<Arguments>;
 
-/// The receiver that the component exports.
-struct Endpoints {
+/// The endpoints of the component.
+pub struct Endpoints {
     id: Arc<str>,
     encoder: LokiPushEncoder,
     /// The maximum uncompressed size of a record: the smallest `batch_size` of all endpoints,
@@ -115,127 +98,86 @@ struct Endpoints {
     all: Group<String>,
 }
 
-impl Write {
-    fn endpoint(
-        arguments: &EndpointArguments,
-        wal: &WalBlock,
-        context: &Context,
-    ) -> anyhow::Result<(Outbox, String)> {
-        let tenant = arguments.tenant_id.clone().unwrap_or_default();
+impl EndpointArguments {
+    /// Returns the options of the endpoint, and its tenant.
+    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<(Options, String)> {
+        let tenant = self.tenant_id.clone().unwrap_or_default();
         let mut fixed = LOKI_PUSH_HEADERS.to_vec();
         if !tenant.is_empty() {
             fixed.push(("x-scope-orgid", &tenant));
         }
-        let retry = Retry {
-            min_backoff: arguments.min_backoff,
-            max_backoff: arguments.max_backoff,
-            on_too_many_requests: OnTooManyRequests::from_flag(arguments.retry_on_http_429),
-            age_limit: None,
-        };
         let batching = Batching {
             lanes: LANES,
             max_items: usize::MAX,
-            max_bytes: arguments.batch_size.0 as usize,
-            in_flight_bytes: (2 * LANES).saturating_mul(arguments.batch_size.0 as usize),
-            deadline: arguments.batch_wait,
+            max_bytes: self.batch_size.0 as usize,
+            in_flight_bytes: (2 * LANES).saturating_mul(self.batch_size.0 as usize),
+            deadline: self.batch_wait,
             form: Form { splice: join, split, newer: None, with_points: None, weigh: plain_bytes },
         };
-        let options = alloy_delivery::Options {
-            clearance: Some(Arc::new(context.ownership.tenures())),
-            ..arguments.common.options(&fixed, retry, batching, wal, &context.storage)?
-        };
-        Ok((Outbox::open(options)?, tenant))
+        let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
+        options.clearance = Some(Arc::new(context.ownership.tenures()));
+        Ok((options, tenant))
     }
 }
 
-#[async_trait]
-impl Component for Write {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "loki.write";
-    const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
-    type Arguments = Arguments;
+    type Sink = Endpoints;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let unowned = EndpointBlock::find_logs(
-            &context.storage,
-            arguments.endpoints.iter().map(|endpoint| &endpoint.common),
-        )?;
-        let all =
-            arguments.endpoints.iter().map(|endpoint| Write::endpoint(endpoint, &arguments.wal, &context));
-        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned).in_context(&context);
-        let encoder = LokiPushEncoder::new(&Labels::new(&arguments.external_labels));
-        let sizes = arguments.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
-        let record_bytes = sizes.min().unwrap_or(u64::MAX).min(arguments.wal.record_bytes_max()) as usize;
-        let endpoints = Arc::new(Endpoints { id: context.id.clone(), encoder, record_bytes, all });
-        context.exports.set("receiver", Value::from(endpoints.clone() as LogsReceiver));
-        Ok(Write { arguments, endpoints })
+    fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
+        let all = Group::open(&self.endpoints, context, |endpoint| endpoint.options(&self.wal, context))?;
+        let encoder = LokiPushEncoder::new(&Labels::new(&self.external_labels));
+        let sizes = self.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
+        let record_bytes = sizes.min().unwrap_or(u64::MAX).min(self.wal.record_bytes_max()) as usize;
+        Ok(Endpoints { id: context.id.clone(), encoder, record_bytes, all })
+    }
+}
+
+impl Sink for Endpoints {
+    const EXPORT: ExportType = ("receiver", export::logs_receiver);
+    type Batch = LogBatch;
+    type Endpoint = String;
+
+    fn endpoints(&self) -> &Group<String> {
+        &self.all
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        self.endpoints.all.run(stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "these arguments take effect with a restart of the component"
-        );
+    /// Lines are not dropped if the log of one endpoint is full: the batch waits for room, and so does
+    /// its source.
+    async fn store(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
+        let (pieces, homeless) = self.pieces(batch);
+        self.all.accept_all(&pieces).await.map_err(|error| error.refusal(&self.id))?;
+        for (outbox, _) in self.all.iter() {
+            outbox.figures().rejected(homeless, Rejection::Invalid);
+        }
         Ok(())
     }
 
     fn collect(&self, page: &mut Page) {
-        for (outbox, tenant) in self.endpoints.all.iter() {
-            let figures = outbox.figures();
+        for (outbox, tenant) in self.all.iter() {
             let labels = [("host", outbox.name()), ("tenant", tenant.as_str())];
-            let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-            let mut counter = |name: &str, help, value| page.counter(name, help, &labels, value);
-            counter(
-                "loki_write_sent_entries_total",
-                "Lines that the endpoint has acknowledged.",
-                count(&figures.sent_items),
-            );
-            counter(
-                "loki_write_sent_bytes_total",
-                "Bytes of acknowledged requests.",
-                count(&figures.sent_bytes),
-            );
-            counter(
-                "loki_write_dropped_entries_total",
-                "Lines that the endpoint refused for good.",
-                count(&figures.rejected_items),
-            );
-            figures.collect_rejected(page, "alloy_loki_write_rejected_entries_total", &labels);
-            let mut counter = |name: &str, help, value| page.counter(name, help, &labels, value);
-            counter(
-                "loki_write_batch_retries_total",
-                "Lines sent again after an error that may pass.",
-                count(&figures.retried_items),
-            );
-            counter(
-                "alloy_loki_write_accepted_entries_total",
-                "Lines taken into the log.",
-                count(&figures.accepted_items),
-            );
-            counter(
-                "loki_write_dropped_bytes_total",
-                "Bytes of lines that the endpoint refused for good.",
-                count(&figures.rejected_bytes),
-            );
-            let help = "Size of one request in bytes.";
-            page.histogram("loki_write_request_size_bytes", help, &labels, &figures.request_bytes);
-            let help = "Time from a line's timestamp until the endpoint has acknowledged it.";
-            page.histogram(
-                "loki_write_entry_propagation_latency_seconds",
-                help,
-                &labels,
-                &figures.latency_seconds,
-            );
-            page.histogram(
-                "loki_write_request_duration_seconds",
-                "Time of one request.",
-                &labels,
-                &figures.request_seconds,
-            );
-            outbox.collect(page, &labels);
+            outbox.collect_as(page, &labels, "alloy_loki_write_rejected_entries_total", |page, metrics| {
+                write_metrics! { page,
+                    /// Lines that the endpoint has acknowledged.
+                    counter("loki_write_sent_entries_total") = metrics.sent_items,
+                    /// Bytes of acknowledged requests.
+                    counter("loki_write_sent_bytes_total") = metrics.sent_bytes,
+                    /// Lines that the endpoint refused for good.
+                    counter("loki_write_dropped_entries_total") = metrics.rejected_items,
+                    /// Lines sent again after an error that may pass.
+                    counter("loki_write_batch_retries_total") = metrics.retried_items,
+                    /// Lines taken into the log.
+                    counter("alloy_loki_write_accepted_entries_total") = metrics.accepted_items,
+                    /// Bytes of lines that the endpoint refused for good.
+                    counter("loki_write_dropped_bytes_total") = metrics.rejected_bytes,
+                    /// Size of one request in bytes.
+                    histogram("loki_write_request_size_bytes") = metrics.request_bytes,
+                    /// Time from a line's timestamp until the endpoint has acknowledged it.
+                    histogram("loki_write_entry_propagation_latency_seconds") = metrics.latency_seconds,
+                    /// Time of one request.
+                    histogram("loki_write_request_duration_seconds") = metrics.request_seconds,
+                }
+            });
         }
     }
 }
@@ -311,31 +253,6 @@ fn piece(batch: &LogBatch, tenant: Option<&str>, plain: &[u8]) -> Piece {
         origin: batch.origin.clone(),
         series: None,
         body: Bytes::from(compress(plain)),
-    }
-}
-
-#[async_trait]
-impl Consumer<LogBatch> for Endpoints {
-    /// Accepts a batch. Lines are not dropped if the log of one endpoint is full: the batch waits
-    /// for room, and so does its source.
-    async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        let (pieces, homeless) = self.pieces(batch);
-        for (taken, (outbox, _)) in self.all.iter().enumerate() {
-            // Once the first endpoint has accepted the batch, it must not be refused any more: that
-            // endpoint would get it twice.
-            let is_begun = taken > 0;
-            outbox.accept_all(&pieces, is_begun).await.map_err(|error| error.refusal(&self.id))?;
-            outbox.figures().rejected(homeless, Rejection::Invalid);
-        }
-        Ok(())
-    }
-
-    async fn durable(&self) {
-        self.all.durable().await;
-    }
-
-    async fn flush(&self) {
-        self.all.flush().await;
     }
 }
 

@@ -4,17 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
 use crate::balancing::{OfSignal, Resolver, Routing, SLOTS, Slots};
 use crate::otlp::{
     Balance, ClientBlock, Common, DebugMetrics, Destination, Exporter, grpc_urls, read_grpc_client,
 };
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
-use alloy_config::{Body, Decode, Value};
-use alloy_delivery::{Backends, Dialect};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_component::{ConsumeError, Context, ExportType};
+use alloy_config::{Body, Decode};
+use alloy_delivery::{Backends, Dialect, Group, Sink, SinkArguments, SinkComponent};
+use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 
 /// The arguments of `otelcol.exporter.loadbalancing`.
 #[derive(PartialEq)]
@@ -75,24 +72,21 @@ impl Decode for Client {
 }
 
 /// The component `otelcol.exporter.loadbalancing`.
-pub struct ExporterLoadbalancing {
-    arguments: Arguments,
-    id: Arc<str>,
-    slots: Arc<Slots>,
-    exporter: Arc<Exporter>,
-}
+pub type ExporterLoadbalancing = SinkComponent<Arguments>;
 
 /// Takes traces and logs. Data points have no trace, and Alloy does not distribute them either.
-struct Input(Arc<Exporter>);
+pub struct Balancer {
+    id: Arc<str>,
+    slots: Arc<Slots>,
+    exporter: Exporter,
+}
 
-#[async_trait]
-impl Component for ExporterLoadbalancing {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "otelcol.exporter.loadbalancing";
-    const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
-    type Arguments = Arguments;
+    type Sink = Balancer;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let Otlp { client, timeout, common } = &arguments.protocol;
+    fn open(&self, context: &Context) -> anyhow::Result<Balancer> {
+        let Otlp { client, timeout, common } = &self.protocol;
         let slots = Arc::new(Slots::default());
         let backends = |signal| Arc::new(OfSignal { slots: slots.clone(), signal }) as Arc<dyn Backends>;
         let destination = Destination {
@@ -104,72 +98,58 @@ impl Component for ExporterLoadbalancing {
             balance: Some(Balance {
                 backends: Signal::ALL.map(backends),
                 lanes: SLOTS,
-                split: arguments.routing.split(),
+                split: self.routing.split(),
             }),
         };
-        let exporter = Exporter::open(common, &destination, context.id.clone(), &context.storage)?;
-        let exporter = Arc::new(exporter.in_context(&context));
-        context.exports.set("input", Value::from(Arc::new(Input(exporter.clone())) as OtelConsumer));
-        Ok(ExporterLoadbalancing { arguments, id: context.id, slots, exporter })
+        let exporter = Exporter::open_in(common, &destination, context)?;
+        Ok(Balancer { id: context.id.clone(), slots, exporter })
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        let set = |found: Vec<String>| {
-            let insecure = self.arguments.protocol.client.insecure;
-            let with_urls = |name: String| match grpc_urls(&name, insecure) {
-                Ok(urls) => Some((name, urls)),
-                Err(error) => {
-                    tracing::warn!(
-                        component_id = &*self.id,
-                        endpoint = name,
-                        error,
-                        "an endpoint is left out"
-                    );
-                    None
-                }
-            };
-            if self.slots.set(found.into_iter().filter_map(with_urls).collect()) {
-                let endpoints = self.slots.names();
-                tracing::info!(component_id = &*self.id, ?endpoints, "the endpoints have changed");
-            }
-        };
-        tokio::select! {
-            () = self.exporter.run(stop) => {}
-            () = self.arguments.resolver.follow(&self.id, set) => {}
-        }
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "other arguments need the connections and logs to be opened anew"
-        );
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.exporter.collect(page);
-        let help = "Endpoints that share the data.";
-        page.gauge("otelcol_loadbalancer_num_backends", help, &[], self.slots.names().len() as f64);
+    async fn run_beside(&self, balancer: &Arc<Balancer>) {
+        let insecure = self.protocol.client.insecure;
+        self.resolver.follow(&balancer.id, |found| balancer.set_endpoints(found, insecure)).await;
     }
 }
 
-#[async_trait]
-impl Consumer<OtlpBatch> for Input {
-    async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+impl Balancer {
+    fn set_endpoints(&self, found: Vec<String>, insecure: bool) {
+        let component_id = &*self.id;
+        let mut endpoints = Vec::new();
+        for name in found {
+            match grpc_urls(&name, insecure) {
+                Ok(urls) => endpoints.push((name, urls)),
+                Err(error) => tracing::warn!(component_id, endpoint = name, error, "an endpoint is left out"),
+            }
+        }
+        if self.slots.set(endpoints) {
+            tracing::info!(component_id, endpoints = ?self.slots.names(), "the endpoints have changed");
+        }
+    }
+}
+
+impl Sink for Balancer {
+    const EXPORT: ExportType = Exporter::EXPORT;
+    type Batch = OtlpBatch;
+    type Endpoint = Signal;
+
+    fn endpoints(&self) -> &Group<Signal> {
+        self.exporter.endpoints()
+    }
+
+    async fn store(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal == Signal::Metrics {
             let reason = "otelcol.exporter.loadbalancing takes traces and logs";
             batch.dropped.note(batch.items.into(), reason);
             return Ok(());
         }
-        self.0.consume(batch).await
+        self.exporter.store(batch).await
     }
 
-    async fn durable(&self) {
-        self.0.durable().await;
-    }
-
-    async fn flush(&self) {
-        self.0.flush().await;
+    fn collect(&self, page: &mut Page) {
+        self.exporter.collect(page);
+        write_metrics! { page,
+            /// Endpoints that share the data.
+            gauge("otelcol_loadbalancer_num_backends") = self.slots.names().len(),
+        }
     }
 }

@@ -1,17 +1,12 @@
 //! `otelcol.exporter.otlp`: stores OTLP data in one log per signal, and sends it from there over
 //! gRPC.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
 use crate::otlp::{ClientBlock, Common, Destination, Exporter, grpc_urls, read_grpc_client};
-use alloy_component::{Component, Context, ExportType, OtelConsumer, export};
-use alloy_config::{Body, Decode, Value};
-use alloy_delivery::{self, Dialect};
-use alloy_formats::telemetry::Page;
+use alloy_component::Context;
+use alloy_config::{Body, Decode};
+use alloy_delivery::{Dialect, SinkArguments, SinkComponent};
 
 /// The arguments of `otelcol.exporter.otlp`.
 #[derive(PartialEq)]
@@ -53,45 +48,20 @@ impl Decode for Client {
 }
 
 /// The component `otelcol.exporter.otlp`.
-pub struct ExporterOtlp {
-    arguments: Arguments,
-    exporter: Arc<Exporter>,
-}
+pub type ExporterOtlp = SinkComponent<Arguments>;
 
-#[async_trait]
-impl Component for ExporterOtlp {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "otelcol.exporter.otlp";
-    const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
-    type Arguments = Arguments;
+    type Sink = Exporter;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
+    fn open(&self, context: &Context) -> anyhow::Result<Exporter> {
         let destination = Destination {
-            client: &arguments.client.0,
-            urls: grpc_urls(&arguments.client.0.endpoint, arguments.client.0.insecure)
-                .map_err(anyhow::Error::msg)?,
+            client: &self.client.0,
+            urls: grpc_urls(&self.client.0.endpoint, self.client.0.insecure).map_err(anyhow::Error::msg)?,
             dialect: Dialect::OtlpGrpc,
-            timeout: arguments.timeout,
+            timeout: self.timeout,
             balance: None,
         };
-        let exporter = Exporter::open(&arguments.common, &destination, context.id.clone(), &context.storage)?;
-        let exporter = Arc::new(exporter.in_context(&context));
-        context.exports.set("input", Value::from(exporter.clone() as OtelConsumer));
-        Ok(ExporterOtlp { arguments, exporter })
-    }
-
-    async fn run(&self, stop: CancellationToken) {
-        self.exporter.run(stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "other arguments need the connections and logs to be opened anew"
-        );
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.exporter.collect(page);
+        Exporter::open_in(&self.common, &destination, context)
     }
 }

@@ -1,19 +1,16 @@
 //! `otelcol.exporter.otlphttp`: stores OTLP data in one log per signal, and sends it from there
 //! over HTTP.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use http::Uri;
-use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{ClientBlock, Common, Destination, Exporter};
+use alloy_component::Context;
 use alloy_component::http_client::parse_url;
-use alloy_component::{Component, Context, ExportType, OtelConsumer, export};
-use alloy_config::{Body, Decode, Value};
-use alloy_delivery::{self, Dialect};
-use alloy_formats::telemetry::{Page, Signal};
+use alloy_config::{Body, Decode};
+use alloy_delivery::{Dialect, SinkArguments, SinkComponent};
+use alloy_formats::telemetry::Signal;
 
 /// The arguments of `otelcol.exporter.otlphttp`.
 #[derive(PartialEq)]
@@ -90,46 +87,22 @@ impl Decode for Client {
 }
 
 /// The component `otelcol.exporter.otlphttp`.
-pub struct ExporterOtlphttp {
-    arguments: Arguments,
-    exporter: Arc<Exporter>,
-}
+pub type ExporterOtlphttp = SinkComponent<Arguments>;
 
-#[async_trait]
-impl Component for ExporterOtlphttp {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "otelcol.exporter.otlphttp";
-    const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
-    type Arguments = Arguments;
+    type Sink = Exporter;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let [metrics, logs, traces] = &arguments.urls;
+    fn open(&self, context: &Context) -> anyhow::Result<Exporter> {
+        let [metrics, logs, traces] = &self.urls;
         let url = |text: &str| -> anyhow::Result<Uri> { parse_url(text).map_err(anyhow::Error::msg) };
         let destination = Destination {
-            client: &arguments.client.common,
+            client: &self.client.common,
             urls: [url(metrics)?, url(logs)?, url(traces)?],
             dialect: Dialect::OtlpHttp,
-            timeout: arguments.client.timeout,
+            timeout: self.client.timeout,
             balance: None,
         };
-        let exporter = Exporter::open(&arguments.common, &destination, context.id.clone(), &context.storage)?;
-        let exporter = Arc::new(exporter.in_context(&context));
-        context.exports.set("input", Value::from(exporter.clone() as OtelConsumer));
-        Ok(ExporterOtlphttp { arguments, exporter })
-    }
-
-    async fn run(&self, stop: CancellationToken) {
-        self.exporter.run(stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "other arguments need the connections and logs to be opened anew"
-        );
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.exporter.collect(page);
+        Exporter::open_in(&self.common, &destination, context)
     }
 }

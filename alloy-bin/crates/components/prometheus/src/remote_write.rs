@@ -14,18 +14,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use http::HeaderValue;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
-use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export};
-use alloy_config::Value;
+use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, NewerForm, OnTooManyRequests, Outbox, Retry, WalBlock,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Retry, Sink, SinkArguments,
+    SinkComponent, WalBlock,
 };
-use alloy_formats::telemetry::{Labels, Page, SampleBatch};
+use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
     REMOTE_WRITE_2_HEADERS, REMOTE_WRITE_HEADERS, is_remote_write_2, join, join_remote_write_2,
     older_remote_write, split, with_points,
@@ -66,23 +64,20 @@ const FORM: Form = Form {
 };
 
 /// The `prometheus.remote_write` component.
-pub struct RemoteWrite {
-    arguments: Arguments,
-    endpoints: Arc<Endpoints>,
-}
+pub type RemoteWrite = SinkComponent<Arguments>;
 
-/// The receiver that the component exports.
-struct Endpoints {
+/// The endpoints of the component.
+pub struct Endpoints {
     id: Arc<str>,
-    all: Group<Known>,
+    all: Group<EndpointState>,
     families: Families,
     taken: Taken,
-    /// See [`Consumer::destination`].
+    /// See [`Sink::destination`].
     destination: String,
 }
 
 /// The component's own data for an endpoint.
-struct Known {
+pub struct EndpointState {
     shaping: Shaping,
     message: Message,
     metadata: MetadataConfig,
@@ -91,15 +86,15 @@ struct Known {
     shards: [(&'static str, usize); 4],
 }
 
-impl RemoteWrite {
-    fn endpoint(
-        arguments: &EndpointArguments,
+impl EndpointArguments {
+    fn options(
+        &self,
         wal: &WalBlock,
         external: &Labels,
         storage: &Path,
         default_deadline: Duration,
-    ) -> anyhow::Result<(Outbox, Known)> {
-        let queue = &arguments.queue;
+    ) -> anyhow::Result<(Options, EndpointState)> {
+        let queue = &self.queue;
         let retry = Retry {
             min_backoff: queue.min_backoff,
             max_backoff: queue.max_backoff,
@@ -115,18 +110,18 @@ impl RemoteWrite {
             deadline: queue.batch_send_deadline.unwrap_or(default_deadline),
             form: FORM,
         };
-        let mut options = arguments.common.options(&REMOTE_WRITE_HEADERS, retry, batching, wal, storage)?;
-        if arguments.message == Message::Second {
+        let mut options = self.common.options(&REMOTE_WRITE_HEADERS, retry, batching, wal, storage)?;
+        if self.message == Message::Second {
             let mut headers = options.endpoint.headers.clone();
             for (name, value) in REMOTE_WRITE_2_HEADERS {
                 headers.insert(name, HeaderValue::from_static(value));
             }
             options.endpoint.newer_headers = Some(headers);
         }
-        let known = Known {
-            shaping: Shaping::new(arguments, external),
-            message: arguments.message,
-            metadata: arguments.metadata,
+        let state = EndpointState {
+            shaping: Shaping::new(self, external),
+            message: self.message,
+            metadata: self.metadata,
             sent_metadata: AtomicU64::new(0),
             shards: [
                 ("prometheus_remote_storage_shards", lanes),
@@ -135,153 +130,48 @@ impl RemoteWrite {
                 ("prometheus_remote_storage_shards_max", queue.max_shards),
             ],
         };
-        Ok((Outbox::open(options)?, known))
+        Ok((options, state))
     }
 }
 
-#[async_trait]
-impl Component for RemoteWrite {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "prometheus.remote_write";
-    const EXPORTS: &'static [ExportType] = &[("receiver", export::metrics_receiver)];
-    type Arguments = Arguments;
+    type Sink = Endpoints;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let external = Labels::new(&arguments.external_labels);
-        let unowned = EndpointBlock::find_logs(
-            &context.storage,
-            arguments.endpoints.iter().map(|endpoint| &endpoint.common),
-        )?;
+    fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
+        let external = Labels::new(&self.external_labels);
         let deadline = if context.ownership.has_cluster() { DEADLINE_IN_CLUSTER } else { DEADLINE };
-        let all = arguments.endpoints.iter().map(|endpoint| {
-            RemoteWrite::endpoint(endpoint, &arguments.wal, &external, &context.storage, deadline)
-        });
-        let all = Group::new(all.collect::<anyhow::Result<_>>()?, unowned).in_context(&context);
-        let endpoints = Arc::new(Endpoints {
+        let all = Group::open(&self.endpoints, context, |endpoint| {
+            endpoint.options(&self.wal, &external, &context.storage, deadline)
+        })?;
+        Ok(Endpoints {
             id: context.id.clone(),
             all,
             families: Families::default(),
             taken: Taken::default(),
-            destination: arguments.destination(),
-        });
-        context.exports.set("receiver", Value::from(endpoints.clone() as MetricsReceiver));
-        Ok(RemoteWrite { arguments, endpoints })
+            destination: self.destination(),
+        })
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        let mut telling = JoinSet::new();
-        for index in 0..self.endpoints.all.iter().len() {
-            let endpoints = self.endpoints.clone();
-            telling.spawn(async move { endpoints.tell(index).await });
+    async fn run_beside(&self, endpoints: &Arc<Endpoints>) {
+        let mut senders = JoinSet::new();
+        for index in 0..endpoints.all.iter().len() {
+            let endpoints = endpoints.clone();
+            senders.spawn(async move { endpoints.send_metadata(index).await });
         }
-        self.endpoints.all.run(stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "these arguments take effect with a restart of the component"
-        );
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.endpoints.taken.collect(page, Instant::now());
-        for (outbox, known) in self.endpoints.all.iter() {
-            let figures = outbox.figures();
-            let labels = [("remote_name", outbox.name()), ("url", outbox.url())];
-            let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-            let seconds = |newest: &AtomicI64| newest.load(Ordering::Relaxed).max(0) as f64 / 1e3;
-            let mut counter = |name: &str, help, value| page.counter(name, help, &labels, value);
-            counter(
-                "prometheus_remote_storage_samples_in_total",
-                "Samples taken into the log.",
-                count(&figures.accepted_items),
-            );
-            counter(
-                "prometheus_remote_storage_samples_total",
-                "Samples that the endpoint has acknowledged.",
-                count(&figures.sent_items),
-            );
-            counter(
-                "prometheus_remote_storage_samples_failed_total",
-                "Samples that the endpoint refused for good.",
-                count(&figures.rejected_items),
-            );
-            counter(
-                "prometheus_remote_storage_samples_retried_total",
-                "Samples sent again after an error that may pass.",
-                count(&figures.retried_items),
-            );
-            for (reason, dropped) in
-                [("log_full", &figures.refused_items), ("too_old", &figures.expired_items)]
-            {
-                page.counter(
-                    "prometheus_remote_storage_samples_dropped_total",
-                    "Samples not taken because the log had no room, or not sent because of sample_age_limit.",
-                    &[labels[0], labels[1], ("reason", reason)],
-                    count(dropped),
-                );
-            }
-            page.counter(
-                "prometheus_remote_storage_metadata_total",
-                "Families that were described to the endpoint apart from samples.",
-                &labels,
-                count(&known.sent_metadata),
-            );
-            if known.message == Message::Second {
-                page.gauge(
-                    "alloy_remote_write_protocol_fallback",
-                    "1: the endpoint does not take remote-write 2.0 and gets 1.0.",
-                    &labels,
-                    if outbox.wants_newer() { 0.0 } else { 1.0 },
-                );
-            }
-            figures.collect_rejected(page, "alloy_remote_write_samples_rejected_total", &labels);
-            let mut counter = |name: &str, help, value| page.counter(name, help, &labels, value);
-            counter(
-                "prometheus_remote_storage_bytes_total",
-                "Bytes of acknowledged requests.",
-                count(&figures.sent_bytes),
-            );
-            counter(
-                "prometheus_remote_storage_metadata_bytes_total",
-                "Bytes of requests with metadata alone: none, prometheus_remote_storage_bytes_total has all.",
-                0,
-            );
-            let mut gauge = |name: &str, help, value| page.gauge(name, help, &labels, value);
-            for (name, shards) in known.shards {
-                gauge(name, "Requests that may be in flight, and the limits of their number.", shards as f64);
-            }
-            gauge(
-                "prometheus_remote_storage_highest_timestamp_in_seconds",
-                "Newest timestamp taken into the log.",
-                seconds(&figures.newest_accepted_ms),
-            );
-            gauge(
-                "prometheus_remote_storage_queue_highest_sent_timestamp_seconds",
-                "Newest timestamp that the endpoint has acknowledged.",
-                seconds(&figures.newest_sent_ms),
-            );
-            page.histogram(
-                "prometheus_remote_storage_sent_batch_duration_seconds",
-                "Time of one request.",
-                &labels,
-                &figures.request_seconds,
-            );
-            outbox.collect(page, &labels);
-        }
+        while senders.join_next().await.is_some() {}
     }
 }
 
 impl Endpoints {
     /// Sends the metadata of all metric families to one endpoint, again and again. The metadata
     /// goes through the log as samples do, so it also reaches an endpoint that was away.
-    async fn tell(&self, index: usize) {
-        let Some((outbox, known)) = self.all.iter().nth(index).filter(|(_, known)| known.metadata.send)
+    async fn send_metadata(&self, index: usize) {
+        let Some((outbox, state)) = self.all.iter().nth(index).filter(|(_, state)| state.metadata.send)
         else {
             return;
         };
-        let interval = known.metadata.send_interval;
+        let interval = state.metadata.send_interval;
         let mut turn = interval_at(tokio::time::Instant::now() + interval, interval);
         turn.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -292,21 +182,28 @@ impl Endpoints {
                 continue;
             }
             let (pieces, families) =
-                self.families.pieces(known.metadata.max_samples_per_send, Instant::now());
+                self.families.pieces(state.metadata.max_samples_per_send, Instant::now());
             // Metadata that the log refuses is sent again in the next turn.
             if outbox.accept(&pieces).await.is_ok() {
-                known.sent_metadata.fetch_add(families as u64, Ordering::Relaxed);
+                state.sent_metadata.fetch_add(families as u64, Ordering::Relaxed);
             }
         }
     }
 }
 
-#[async_trait]
-impl Consumer<SampleBatch> for Endpoints {
+impl Sink for Endpoints {
+    const EXPORT: ExportType = ("receiver", export::metrics_receiver);
+    type Batch = SampleBatch;
+    type Endpoint = EndpointState;
+
+    fn endpoints(&self) -> &Group<EndpointState> {
+        &self.all
+    }
+
     /// Stores the batch in the log of each endpoint. Each log has its own limit: a full log loses
     /// the batch (and counts it) without delaying the other endpoints. An error is returned only if
     /// all logs refuse the batch.
-    async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
+    async fn store(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let mut refused = None;
         let mut taken = false;
         let mut made = Made::default();
@@ -314,9 +211,9 @@ impl Consumer<SampleBatch> for Endpoints {
         if batch.points().is_none() {
             self.families.note(batch.metadata(), Instant::now());
         }
-        for (outbox, known) in self.all.iter() {
+        for (outbox, state) in self.all.iter() {
             let message = if outbox.wants_newer() { Message::Second } else { Message::First };
-            let pieces = known.shaping.pieces(batch, message, &mut made);
+            let pieces = state.shaping.pieces(batch, message, &mut made);
             match outbox.accept(pieces).await {
                 Ok(()) => taken = true,
                 Err(error) => refused = Some(error),
@@ -335,13 +232,54 @@ impl Consumer<SampleBatch> for Endpoints {
         Some(self.destination.clone())
     }
 
-    async fn durable(&self) {
-        self.all.durable().await;
+    fn collect(&self, page: &mut Page) {
+        self.taken.collect(page, Instant::now());
+        for (outbox, state) in self.all.iter() {
+            let labels = [("remote_name", outbox.name()), ("url", outbox.url())];
+            let is_fallback = (state.message == Message::Second).then(|| !outbox.wants_newer());
+            outbox.collect_as(page, &labels, "alloy_remote_write_samples_rejected_total", |page, metrics| {
+                write_metrics! { page,
+                    /// Samples taken into the log.
+                    counter("prometheus_remote_storage_samples_in_total") = metrics.accepted_items,
+                    /// Samples that the endpoint has acknowledged.
+                    counter("prometheus_remote_storage_samples_total") = metrics.sent_items,
+                    /// Samples that the endpoint refused for good.
+                    counter("prometheus_remote_storage_samples_failed_total") = metrics.rejected_items,
+                    /// Samples sent again after an error that may pass.
+                    counter("prometheus_remote_storage_samples_retried_total") = metrics.retried_items,
+                    /// Samples not taken because the log had no room, or not sent because of sample_age_limit.
+                    counter("prometheus_remote_storage_samples_dropped_total", reason = ["log_full", "too_old"]) =
+                        [&metrics.refused_items, &metrics.expired_items],
+                    /// Families that were described to the endpoint apart from samples.
+                    counter("prometheus_remote_storage_metadata_total") = state.sent_metadata,
+                    /// 1: the endpoint does not take remote-write 2.0 and gets 1.0.
+                    gauge("alloy_remote_write_protocol_fallback") = is_fallback,
+                    /// Bytes of acknowledged requests.
+                    counter("prometheus_remote_storage_bytes_total") = metrics.sent_bytes,
+                    /// Bytes of requests with metadata alone: none, prometheus_remote_storage_bytes_total has all.
+                    counter("prometheus_remote_storage_metadata_bytes_total") = 0_u64,
+                    /// Newest timestamp taken into the log.
+                    gauge("prometheus_remote_storage_highest_timestamp_in_seconds") =
+                        seconds(&metrics.newest_accepted_ms),
+                    /// Newest timestamp that the endpoint has acknowledged.
+                    gauge("prometheus_remote_storage_queue_highest_sent_timestamp_seconds") =
+                        seconds(&metrics.newest_sent_ms),
+                    /// Time of one request.
+                    histogram("prometheus_remote_storage_sent_batch_duration_seconds") = metrics.request_seconds,
+                }
+                for (name, shards) in state.shards {
+                    write_metrics! { page,
+                        /// Requests that may be in flight, and the limits of their number.
+                        gauge(name) = shards,
+                    }
+                }
+            });
+        }
     }
+}
 
-    async fn flush(&self) {
-        self.all.flush().await;
-    }
+fn seconds(timestamp_ms: &AtomicI64) -> f64 {
+    timestamp_ms.load(Ordering::Relaxed).max(0) as f64 / 1e3
 }
 
 #[cfg(test)]

@@ -2,21 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use tokio_util::sync::CancellationToken;
 
 use crate::request::{encode, unpack};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, ProfilesReceiver, export};
-use alloy_config::{Body, Decode, Value};
+use alloy_component::{ConsumeError, Context, ExportType, export};
+use alloy_config::{Body, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, OnTooManyRequests, Outbox, Piece, Retry, WalBlock,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Retry, Sink, SinkArguments, SinkComponent, WalBlock,
 };
 use alloy_formats::SpliceError;
-use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent};
+use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent, write_metrics};
 
 /// The arguments of the block.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,14 +27,9 @@ pub struct Arguments {
 #[derive(Debug, Clone, PartialEq)]
 struct EndpointArguments {
     common: EndpointBlock,
-    min_backoff: Duration,
-    max_backoff: Duration,
-    retry_on_http_429: bool,
+    retry: Retry,
 }
 
-/// The longest wait between two attempts, as for `loki.write`: an endpoint that works again is
-/// noticed soon.
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// The maximum number of simultaneous requests to each endpoint. Each request has one profile.
 const LANES: usize = 8;
 /// The maximum number of bytes that are read from the log and not acknowledged.
@@ -49,16 +41,17 @@ impl Decode for Arguments {
             body,
             &[("tracing", "the requests have no trace context; the component tracing records them as spans")],
         );
-        let arguments = Arguments {
+        Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
-            endpoints: body.blocks("endpoint"),
+            endpoints: EndpointBlock::read_all(body),
             wal: body.block("wal").unwrap_or_default(),
-        };
-        if arguments.endpoints.is_empty() {
-            body.error("missing required block \"endpoint\"");
         }
-        EndpointBlock::check_names(body, arguments.endpoints.iter().map(|endpoint| &endpoint.common));
-        arguments
+    }
+}
+
+impl AsRef<EndpointBlock> for EndpointArguments {
+    fn as_ref(&self) -> &EndpointBlock {
+        &self.common
     }
 }
 
@@ -74,42 +67,25 @@ impl Decode for EndpointArguments {
                 ),
             ],
         );
-        let arguments = EndpointArguments {
+        EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
-            min_backoff: body.optional("min_backoff_period", Duration::from_millis(500)),
-            max_backoff: body.optional("max_backoff_period", MAX_BACKOFF),
-            retry_on_http_429: body.optional("retry_on_http_429", true),
-        };
-        alloy_config::check_backoff(
-            body,
-            ("min_backoff_period", arguments.min_backoff),
-            ("max_backoff_period", arguments.max_backoff),
-        );
-        arguments
+            retry: Retry::read(body),
+        }
     }
 }
 
 /// The `pyroscope.write` component.
-pub struct Write {
-    arguments: Arguments,
-    endpoints: Arc<Endpoints>,
-}
+pub type Write = SinkComponent<Arguments>;
 
-/// The receiver that the component exports.
-struct Endpoints {
+/// The endpoints of the component.
+pub struct Endpoints {
     id: Arc<str>,
     external_labels: BTreeMap<String, String>,
     all: Group<()>,
 }
 
-impl Write {
-    fn endpoint(arguments: &EndpointArguments, wal: &WalBlock, context: &Context) -> anyhow::Result<Outbox> {
-        let retry = Retry {
-            min_backoff: arguments.min_backoff,
-            max_backoff: arguments.max_backoff,
-            on_too_many_requests: OnTooManyRequests::from_flag(arguments.retry_on_http_429),
-            age_limit: None,
-        };
+impl EndpointArguments {
+    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<Options> {
         // Pyroscope may store the first profiles of a request and refuse the next. With one profile
         // in each request, none is stored twice.
         let batching = Batching {
@@ -127,9 +103,9 @@ impl Write {
             },
         };
         let fixed = [("connect-protocol-version", "1")];
-        let mut options = arguments.common.options(&fixed, retry, batching, wal, &context.storage)?;
+        let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
         options.endpoint.unpack = Some(unpack);
-        Outbox::open(options)
+        Ok(options)
     }
 }
 
@@ -137,82 +113,55 @@ fn only_one(records: &[Bytes]) -> Result<Bytes, SpliceError> {
     if let [record] = records { Ok(record.clone()) } else { Err(SpliceError::Mixed) }
 }
 
-#[async_trait]
-impl Component for Write {
+impl SinkArguments for Arguments {
     const NAME: &'static str = "pyroscope.write";
-    const EXPORTS: &'static [ExportType] = &[("receiver", export::profiles_receiver)];
-    type Arguments = Arguments;
+    type Sink = Endpoints;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let unowned = EndpointBlock::find_logs(
-            &context.storage,
-            arguments.endpoints.iter().map(|endpoint| &endpoint.common),
-        )?;
-        let open = |endpoint| Ok((Write::endpoint(endpoint, &arguments.wal, &context)?, ()));
-        let all = arguments.endpoints.iter().map(open).collect::<anyhow::Result<_>>()?;
-        let all = Group::new(all, unowned).in_context(&context);
-        let external_labels = arguments.external_labels.clone();
-        let endpoints = Arc::new(Endpoints { id: context.id.clone(), external_labels, all });
-        context.exports.set("receiver", Value::from(endpoints.clone() as ProfilesReceiver));
-        Ok(Write { arguments, endpoints })
+    fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
+        let all = Group::open(&self.endpoints, context, |endpoint| {
+            Ok((endpoint.options(&self.wal, context)?, ()))
+        })?;
+        Ok(Endpoints { id: context.id.clone(), external_labels: self.external_labels.clone(), all })
+    }
+}
+
+impl Sink for Endpoints {
+    const EXPORT: ExportType = ("receiver", export::profiles_receiver);
+    type Batch = ProfileBatch;
+    type Endpoint = ();
+
+    fn endpoints(&self) -> &Group<()> {
+        &self.all
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        self.endpoints.all.run(stop).await;
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments == self.arguments,
-            "these arguments take effect with a restart of the component"
-        );
-        Ok(())
+    /// Profiles are not dropped if the log of one endpoint is full: the batch waits for room, and so
+    /// does its source.
+    async fn store(&self, batch: &ProfileBatch) -> Result<(), ConsumeError> {
+        let pieces: Vec<Piece> = batch.profiles.iter().map(|profile| self.piece(profile)).collect();
+        self.all.accept_all(&pieces).await.map_err(|error| error.refusal(&self.id))
     }
 
     fn collect(&self, page: &mut Page) {
-        for (outbox, ()) in self.endpoints.all.iter() {
-            let figures = outbox.figures();
+        for (outbox, ()) in self.all.iter() {
             let labels = [("endpoint", outbox.url())];
-            let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-            for (name, help, value) in [
-                (
-                    "pyroscope_write_sent_profiles_total",
-                    "Profiles that the endpoint has acknowledged.",
-                    &figures.sent_items,
-                ),
-                ("pyroscope_write_sent_bytes_total", "Bytes of acknowledged requests.", &figures.sent_bytes),
-                (
-                    "pyroscope_write_dropped_profiles_total",
-                    "Profiles that the endpoint refused for good.",
-                    &figures.rejected_items,
-                ),
-                (
-                    "pyroscope_write_dropped_bytes_total",
-                    "Bytes of profiles that the endpoint refused for good.",
-                    &figures.rejected_bytes,
-                ),
-                (
-                    "pyroscope_write_retries_total",
-                    "Profiles sent again after an error that may pass.",
-                    &figures.retried_items,
-                ),
-                (
-                    "alloy_pyroscope_write_accepted_profiles_total",
-                    "Profiles taken into the log.",
-                    &figures.accepted_items,
-                ),
-            ] {
-                page.counter(name, help, &labels, count(value));
-            }
-            figures.collect_rejected(page, "alloy_pyroscope_write_rejected_profiles_total", &labels);
-            let timed = [("endpoint", outbox.url()), ("type", "push_downstream")];
-            page.histogram(
-                "pyroscope_write_latency",
-                "Time of one request.",
-                &timed,
-                &figures.request_seconds,
-            );
-            outbox.collect(page, &labels);
+            outbox.collect_as(page, &labels, "alloy_pyroscope_write_rejected_profiles_total", |page, metrics| {
+                write_metrics! { page,
+                    /// Profiles that the endpoint has acknowledged.
+                    counter("pyroscope_write_sent_profiles_total") = metrics.sent_items,
+                    /// Bytes of acknowledged requests.
+                    counter("pyroscope_write_sent_bytes_total") = metrics.sent_bytes,
+                    /// Profiles that the endpoint refused for good.
+                    counter("pyroscope_write_dropped_profiles_total") = metrics.rejected_items,
+                    /// Bytes of profiles that the endpoint refused for good.
+                    counter("pyroscope_write_dropped_bytes_total") = metrics.rejected_bytes,
+                    /// Profiles sent again after an error that may pass.
+                    counter("pyroscope_write_retries_total") = metrics.retried_items,
+                    /// Profiles taken into the log.
+                    counter("alloy_pyroscope_write_accepted_profiles_total") = metrics.accepted_items,
+                    /// Time of one request.
+                    histogram("pyroscope_write_latency", type = "push_downstream") = metrics.request_seconds,
+                }
+            });
         }
     }
 }
@@ -242,30 +191,6 @@ impl Endpoints {
         let service = service.map(|service| ("__name__", service));
         let external = self.external_labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         Labels::new(own.chain(service).chain(external))
-    }
-}
-
-#[async_trait]
-impl Consumer<ProfileBatch> for Endpoints {
-    /// Accepts a batch. Profiles are not dropped if the log of one endpoint is full: the batch waits
-    /// for room, and so does its source.
-    async fn consume(&self, batch: &ProfileBatch) -> Result<(), ConsumeError> {
-        let pieces: Vec<Piece> = batch.profiles.iter().map(|profile| self.piece(profile)).collect();
-        for (taken, (outbox, ())) in self.all.iter().enumerate() {
-            // Once the first endpoint has accepted the batch, it must not be refused any more: that
-            // endpoint would get it twice.
-            let is_begun = taken > 0;
-            outbox.accept_all(&pieces, is_begun).await.map_err(|error| error.refusal(&self.id))?;
-        }
-        Ok(())
-    }
-
-    async fn durable(&self) {
-        self.all.durable().await;
-    }
-
-    async fn flush(&self) {
-        self.all.flush().await;
     }
 }
 

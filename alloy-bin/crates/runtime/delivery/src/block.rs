@@ -1,4 +1,4 @@
-//! The `endpoint` and `wal` blocks of `prometheus.remote_write` and `loki.write`.
+//! The `endpoint` and `wal` blocks of `prometheus.remote_write`, `loki.write` and `pyroscope.write`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
-use super::options::{Batching, Dialect, Endpoint, LogLimits, Options, Retry};
+use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
 use super::succession;
 use super::unowned::Unowned;
 use alloy_component::http_client::{HttpClientOptions, checked_url, parse_url};
-use alloy_config::{Body, ByteSize, Decode, Secret, always, meaningless};
+use alloy_config::{Body, ByteSize, Decode, Secret, always, check_backoff, meaningless};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
 #[derive(Debug, Clone, PartialEq)]
@@ -62,6 +62,16 @@ impl EndpointBlock {
             body.error_at("remote_timeout", "remote_timeout must be above zero");
         }
         block
+    }
+
+    /// Reads the `endpoint` blocks of a component, of which there must be at least one.
+    pub fn read_all<E: Decode + AsRef<EndpointBlock>>(body: &mut Body<'_>) -> Vec<E> {
+        let endpoints: Vec<E> = body.blocks("endpoint");
+        if endpoints.is_empty() {
+            body.error("missing required block \"endpoint\"");
+        }
+        EndpointBlock::check_names(body, endpoints.iter().map(E::as_ref));
+        endpoints
     }
 
     /// Reports an error if two endpoints of one component would use the same log.
@@ -155,6 +165,22 @@ impl EndpointBlock {
             tenant_patience: Options::TENANT_PATIENCE,
             clearance: None,
         })
+    }
+}
+
+impl Retry {
+    /// The default of the longest wait. With Alloy's five minutes it would take as long to notice that
+    /// an endpoint works again. One small request every half minute does not harm an endpoint that does
+    /// not work yet.
+    const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+    /// Reads the attributes of an `endpoint` block of `loki.write` or `pyroscope.write`.
+    pub fn read(body: &mut Body<'_>) -> Self {
+        let min_backoff = body.optional("min_backoff_period", Duration::from_millis(500));
+        let max_backoff = body.optional("max_backoff_period", Retry::MAX_BACKOFF);
+        let on_too_many_requests = OnTooManyRequests::from_flag(body.optional("retry_on_http_429", true));
+        check_backoff(body, ("min_backoff_period", min_backoff), ("max_backoff_period", max_backoff));
+        Retry { min_backoff, max_backoff, on_too_many_requests, age_limit: None }
     }
 }
 

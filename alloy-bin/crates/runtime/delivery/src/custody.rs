@@ -11,7 +11,6 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -23,11 +22,11 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::accepting::first_group;
 use super::bases::{self, Bases};
 use super::budget;
-use super::figures::Figures;
 use super::keeper::Keeper;
+use super::metrics::EndpointMetrics;
 use super::options::WithPoints;
 use super::{LogLimits, LogState, Options};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The name of the consumer that stands for the endpoint.
 pub(super) const CONSUMER: &str = "endpoint";
@@ -78,7 +77,7 @@ pub(super) struct Custody {
     pub(super) rejection_said: Said,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
-    figures: Arc<Figures>,
+    figures: Arc<EndpointMetrics>,
     /// The log's share of the disk space for all logs. This field comes after the log, so that the
     /// log is dropped before its share is given to the other logs. An adopted log has none of its own.
     _share: Option<budget::Share>,
@@ -200,7 +199,7 @@ impl Custody {
         self.refusal.subscribe()
     }
 
-    pub(super) fn figures(&self) -> &Figures {
+    pub(super) fn figures(&self) -> &EndpointMetrics {
         &self.figures
     }
 
@@ -309,18 +308,14 @@ impl Custody {
     /// Writes the metrics of `state`, and whether the log's disk can be written.
     pub(super) fn collect(&self, state: LogState, page: &mut Page, labels: &[(&str, &str)]) {
         state.collect(page, labels);
-        page.gauge(
-            "alloy_wal_unwritable",
-            "1: the log cannot be written, as its disk is full, read-only or fails, and new data is refused.",
-            labels,
-            f64::from(u8::from(self.disk_trouble().borrow().is_some())),
-        );
-        page.counter(
-            "alloy_wal_refused_items_total",
-            "Samples, lines or items that were refused because the log had no room.",
-            labels,
-            self.figures.refused_items.load(Ordering::Relaxed),
-        );
+        page.labelled(labels, |page| {
+            write_metrics! { page,
+                /// 1: the log cannot be written, as its disk is full, read-only or fails, and new data is refused.
+                gauge("alloy_wal_unwritable") = self.disk_trouble().borrow().is_some(),
+                /// Samples, lines or items that were refused because the log had no room.
+                counter("alloy_wal_refused_items_total") = self.figures.refused_items,
+            }
+        });
     }
 
     pub(super) fn state(&self) -> LogState {

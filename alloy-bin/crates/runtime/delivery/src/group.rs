@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::Outbox;
 use super::unowned::Unowned;
+use super::{EndpointBlock, Error, Options, Outbox, Piece};
 use alloy_component::ownership::Ownership;
 use alloy_component::{Context, Health, Removal};
 
@@ -35,6 +35,22 @@ impl<X> Group<X> {
         Group { members, unowned, health: Health::default(), removal: Removal::default(), ownership: None }
     }
 
+    /// Opens the logs of a component's `endpoint` blocks. `describe` returns the options of an endpoint
+    /// and the component's own data for it.
+    pub fn open<E: AsRef<EndpointBlock>>(
+        endpoints: &[E],
+        context: &Context,
+        describe: impl Fn(&E) -> anyhow::Result<(Options, X)>,
+    ) -> anyhow::Result<Self> {
+        let unowned = EndpointBlock::find_logs(&context.storage, endpoints.iter().map(E::as_ref))?;
+        let mut members = Vec::new();
+        for endpoint in endpoints {
+            let (options, own) = describe(endpoint)?;
+            members.push((Outbox::open(options)?, own));
+        }
+        Ok(Group::new(members, unowned).in_context(context))
+    }
+
     /// Sets `health`, which reports the problems that an operator has to look at, and `removal`,
     /// which tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
@@ -56,6 +72,15 @@ impl<X> Group<X> {
     /// The endpoints.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &(Outbox, X)> {
         self.members.iter()
+    }
+
+    /// Stores the pieces in the log of every endpoint, for sources that can wait. Only the first
+    /// endpoint may refuse them for lack of room: after a later refusal, it would get them twice.
+    pub async fn accept_all(&self, pieces: &[Piece]) -> Result<(), Error> {
+        for (place, (outbox, _)) in self.members.iter().enumerate() {
+            outbox.accept_all(pieces, place > 0).await?;
+        }
+        Ok(())
     }
 
     /// Runs all outboxes until `stop` is cancelled; see [`Outbox::run`]. Meanwhile the component's

@@ -28,8 +28,9 @@
 //! | `budget.rs` | the disk space that all logs may use together |
 //! | `options.rs` | everything that a component configures |
 //! | `block.rs` | the `endpoint` and `wal` blocks of the configuration |
-//! | `figures.rs` | the metrics of an endpoint |
+//! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
+//! | `sink.rs` | the shell of the components that deliver data |
 //!
 //! ```text
 //! component -- accept --> custody --> [ log on disk ] --> sender --> lane 0 --> POST
@@ -49,13 +50,13 @@ mod clearance;
 mod client;
 mod custody;
 mod delivery;
-mod figures;
 mod group;
 mod journal;
 mod keeper;
 mod lane;
 mod leaving;
 mod logs;
+mod metrics;
 mod open_logs;
 mod options;
 mod order;
@@ -66,6 +67,7 @@ mod record;
 mod rejection;
 mod request;
 mod sender;
+mod sink;
 mod standing;
 mod succession;
 mod tenants;
@@ -81,9 +83,9 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::ConsumeError;
 use alloy_component::ownership::{Ownership, Relay};
-use alloy_formats::telemetry::Page;
-pub use figures::Figures;
+use alloy_formats::telemetry::{Collect, Page, metrics};
 pub use group::Group;
+pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
 
 pub use clearance::{Clear, Clearance};
 
@@ -97,6 +99,7 @@ pub use options::{
 };
 pub use record::{Piece, Series};
 pub use rejection::Rejection;
+pub use sink::{Sink, SinkArguments, SinkComponent};
 pub use unowned::{Unowned, UnownedLogs};
 
 use custody::Custody;
@@ -222,7 +225,7 @@ impl Outbox {
                     return Err(error);
                 }
                 let items = group.iter().map(|piece| u64::from(piece.items)).sum();
-                figures::add(&self.figures().offered_again_items, items);
+                metrics::add(&self.figures().offered_again_items, items);
                 tokio::time::sleep(FULL_WAIT).await;
             }
             is_begun = true;
@@ -327,7 +330,7 @@ impl Outbox {
     }
 
     /// The counters of this endpoint.
-    pub fn figures(&self) -> &Figures {
+    pub fn figures(&self) -> &EndpointMetrics {
         self.custody.figures()
     }
 
@@ -337,6 +340,20 @@ impl Outbox {
         self.custody.collect(self.log(), page, labels);
         self.sender.standing().collect(page, labels);
         self.logs.order.collect(&self.logs, page, labels);
+    }
+
+    /// Writes all metrics of the endpoint with these labels: those of [`Outbox::collect`], the refused
+    /// items with the name `rejected`, and the counters to which `write` gives the names of its sink.
+    pub fn collect_as(
+        &self,
+        page: &mut Page,
+        labels: &[(&str, &str)],
+        rejected: &str,
+        write: impl FnOnce(&mut Page, &EndpointMetrics),
+    ) {
+        page.labelled(labels, |page| write(page, self.figures()));
+        self.figures().collect_rejected(page, rejected, labels);
+        self.collect(page, labels);
     }
 
     /// The problems that an operator has to look at; `None` if there are none.
@@ -366,79 +383,37 @@ impl Outbox {
     }
 }
 
-/// The state of an endpoint's log.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct LogState {
-    /// Number of records that are not delivered.
-    pub lag_records: u64,
-    /// Bytes on disk of the records that are not delivered.
-    pub lag_bytes: u64,
-    /// Age of the oldest record that is not delivered.
-    pub lag: Duration,
-    /// Bytes on disk in total.
-    pub disk_bytes: u64,
-    /// Maximum number of bytes that the log may use on disk.
-    pub limit_bytes: u64,
-    /// Number of segments on disk.
-    pub segments: u64,
-    /// Number of syncs.
-    pub syncs: u64,
-    /// Number of failed writes and syncs that the log survived.
-    pub storage_failures: u64,
-    /// Number of records that were dropped by a limit before they were delivered.
-    pub dropped_records: u64,
-    /// Number of records that were found damaged.
-    pub damaged_records: u64,
+metrics! {
+    /// The state of an endpoint's log.
+    #[derive(Debug, Clone, Copy, Default)]
+    pub struct LogState {
+        /// Records in the log that are not delivered.
+        pub lag_records: u64 = gauge("alloy_wal_lag_records"),
+        /// Bytes in the log that are not delivered.
+        pub lag_bytes: u64 = gauge("alloy_wal_lag_bytes"),
+        /// Age of the oldest record that is not delivered.
+        pub lag: Duration = gauge("alloy_wal_lag_seconds"),
+        /// Bytes of the log on disk.
+        pub disk_bytes: u64 = gauge("alloy_wal_disk_bytes"),
+        /// Bytes that the log may take on disk.
+        pub limit_bytes: u64 = gauge("alloy_wal_limit_bytes"),
+        /// Segments of the log.
+        pub segments: u64 = gauge("alloy_wal_segments"),
+        /// Syncs of the log to the device.
+        pub syncs: u64 = counter("alloy_wal_syncs_total"),
+        /// Failed writes and syncs that were survived.
+        pub storage_failures: u64 = counter("alloy_wal_storage_failures_total"),
+        /// Records that a limit dropped before they were delivered.
+        pub dropped_records: u64 = counter("alloy_wal_dropped_records_total"),
+        /// Records found damaged.
+        pub damaged_records: u64 = counter("alloy_wal_damaged_records_total"),
+    }
 }
 
 impl LogState {
     /// Writes the metrics of the log.
-    fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        page.gauge(
-            "alloy_wal_lag_records",
-            "Records in the log that are not delivered.",
-            labels,
-            self.lag_records as f64,
-        );
-        page.gauge(
-            "alloy_wal_lag_bytes",
-            "Bytes in the log that are not delivered.",
-            labels,
-            self.lag_bytes as f64,
-        );
-        page.gauge(
-            "alloy_wal_lag_seconds",
-            "Age of the oldest record that is not delivered.",
-            labels,
-            self.lag.as_secs_f64(),
-        );
-        page.gauge("alloy_wal_disk_bytes", "Bytes of the log on disk.", labels, self.disk_bytes as f64);
-        page.gauge(
-            "alloy_wal_limit_bytes",
-            "Bytes that the log may take on disk.",
-            labels,
-            self.limit_bytes as f64,
-        );
-        page.gauge("alloy_wal_segments", "Segments of the log.", labels, self.segments as f64);
-        page.counter("alloy_wal_syncs_total", "Syncs of the log to the device.", labels, self.syncs);
-        page.counter(
-            "alloy_wal_storage_failures_total",
-            "Failed writes and syncs that were survived.",
-            labels,
-            self.storage_failures,
-        );
-        page.counter(
-            "alloy_wal_dropped_records_total",
-            "Records that a limit dropped before they were delivered.",
-            labels,
-            self.dropped_records,
-        );
-        page.counter(
-            "alloy_wal_damaged_records_total",
-            "Records found damaged.",
-            labels,
-            self.damaged_records,
-        );
+    pub fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
+        page.labelled(labels, |page| Collect::collect(self, page));
     }
 }
 

@@ -82,7 +82,7 @@ pub enum Dialect {
 
 /// When and how fast a request is repeated. There is no last try: data that is not taken stays in
 /// the log until it is too old.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Retry {
     /// The first wait. It is doubled after each try.
     pub min_backoff: Duration,

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::figures::Figures;
 use super::lane::Pending;
+use super::metrics::EndpointMetrics;
 use super::options::{Form, NewerForm};
 use super::{Piece, Rejection};
 use alloy_formats::SpliceError;
@@ -20,7 +20,7 @@ pub(super) struct Request {
 pub(super) fn join(
     batch: &mut [Pending],
     takes_newer: bool,
-    figures: &Figures,
+    figures: &EndpointMetrics,
     form: &Form,
 ) -> Result<Request, SpliceError> {
     let has_newer = |newer: &NewerForm, pending: &Pending| (newer.is)(&pending.piece.body);
@@ -39,7 +39,7 @@ pub(super) fn join(
 
 /// Converts a piece into the older form. Items that the older form cannot hold are counted as
 /// unsupported.
-fn make_older(piece: &mut Piece, newer: &NewerForm, figures: &Figures) {
+fn make_older(piece: &mut Piece, newer: &NewerForm, figures: &EndpointMetrics) {
     // A damaged record stays unchanged: the endpoint will refuse it and name the reason.
     let Some(older) = (newer.older)(&piece.body) else { return };
     figures.rejected(u64::from(piece.items.saturating_sub(older.items)), Rejection::Unsupported);

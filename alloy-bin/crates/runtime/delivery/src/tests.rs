@@ -167,7 +167,7 @@ async fn eventually<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
     }
 }
 
-async fn figure(outbox: &Outbox, figure: fn(&Figures) -> &AtomicU64, value: u64) {
+async fn figure(outbox: &Outbox, figure: fn(&EndpointMetrics) -> &AtomicU64, value: u64) {
     let count = || figure(outbox.figures()).load(Ordering::Relaxed);
     eventually("the figure has its value", async || (count() == value).then_some(())).await;
 }

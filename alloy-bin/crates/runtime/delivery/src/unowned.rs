@@ -13,7 +13,7 @@ use alloy_wal::{CursorsState, Inspection, SegmentEntry, SegmentState};
 
 use super::custody::CONSUMER;
 use super::open_logs;
-use alloy_formats::telemetry::{Collect, Page};
+use alloy_formats::telemetry::{Collect, Page, write_metrics};
 
 /// A file that marks the folder of a log that was assigned to no endpoint.
 pub(super) const MARK: &str = "unowned";
@@ -190,29 +190,19 @@ fn find_logs(folder: &Path, depth: usize, logs: &mut Vec<PathBuf>) {
 impl Collect for UnownedLogs {
     fn collect(&self, page: &mut Page) {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = found.unowned.values().flatten().count();
-        page.gauge(
-            "alloy_wal_unowned_logs",
-            "Logs in which data waits and that no endpoint has.",
-            &[],
-            count as f64,
-        );
+        write_metrics! { page,
+            /// Logs in which data waits and that no endpoint has.
+            gauge("alloy_wal_unowned_logs") = found.unowned.values().flatten().count(),
+        }
         for (path, waiting) in &found.unowned {
             let Some(waiting) = waiting else { continue };
             let path = path.strip_prefix(&self.storage).unwrap_or(path).to_string_lossy();
-            let labels = [("log", &*path)];
-            page.gauge(
-                "alloy_wal_unowned_records",
-                "Records that wait in a log which no endpoint has.",
-                &labels,
-                waiting.records as f64,
-            );
-            page.gauge(
-                "alloy_wal_unowned_disk_bytes",
-                "Bytes on disk of a log which no endpoint has.",
-                &labels,
-                waiting.disk_bytes as f64,
-            );
+            write_metrics! { page,
+                /// Records that wait in a log which no endpoint has.
+                gauge("alloy_wal_unowned_records", log = &*path) = waiting.records,
+                /// Bytes on disk of a log which no endpoint has.
+                gauge("alloy_wal_unowned_disk_bytes", log = &*path) = waiting.disk_bytes,
+            }
         }
     }
 }

@@ -158,6 +158,12 @@ impl MetricValue for Histogram {
     }
 }
 
+impl<T: MetricValue> MetricValue for &T {
+    fn write(&self, page: &mut Page, metric: Metric<'_>, labels: &[Label<'_>]) {
+        T::write(self, page, metric, labels);
+    }
+}
+
 impl<T: MetricValue> MetricValue for Option<T> {
     fn write(&self, page: &mut Page, metric: Metric<'_>, labels: &[Label<'_>]) {
         if let Some(value) = self {

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -10,12 +9,12 @@ use http::Uri;
 use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
-use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
+use alloy_component::{ConsumeError, Consumer, Context, ExportType, Health, Removal, export};
 use alloy_delivery::{
     self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox, Piece,
-    Retry,
+    Retry, Sink,
 };
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp::{Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed};
 
 /// Largest size of an uncompressed request. By default, receivers accept 4 MiB over gRPC.
@@ -135,6 +134,15 @@ impl Exporter {
         Ok(Exporter { id, packing, max_items, piece_bytes_max, split, all: Group::new(all, Vec::new()) })
     }
 
+    /// Opens the logs of a component.
+    pub(crate) fn open_in(
+        common: &Common,
+        destination: &Destination<'_>,
+        context: &Context,
+    ) -> anyhow::Result<Self> {
+        Ok(Exporter::open(common, destination, context.id.clone(), &context.storage)?.in_context(context))
+    }
+
     /// Reports problems to `health`. `removal` tells how the component ends.
     pub fn of_component(self, health: Health, removal: Removal) -> Self {
         Exporter { all: self.all.of_component(health, removal), ..self }
@@ -171,60 +179,7 @@ impl Exporter {
 
     /// Writes the exporter's metrics, with the names that Alloy uses if it has the same metric.
     pub fn collect(&self, page: &mut Page) {
-        const ITEMS: [&str; 3] = ["metric_points", "log_records", "spans"];
-        for (outbox, signal) in self.all.iter() {
-            let (figures, items) = (outbox.figures(), ITEMS[*signal as usize]);
-            let labels = [("signal", signal.name()), ("url", outbox.url())];
-            let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-            let not_taken_items = AtomicU64::new(figures.not_taken_items());
-            for (name, help, value) in [
-                (
-                    format!("otelcol_exporter_sent_{items}_total"),
-                    "Items that the endpoint has acknowledged.",
-                    &figures.sent_items,
-                ),
-                (
-                    format!("otelcol_exporter_send_failed_{items}_total"),
-                    "Items that the endpoint refused for good.",
-                    &figures.rejected_items,
-                ),
-                (
-                    format!("otelcol_exporter_enqueue_failed_{items}_total"),
-                    "Items not taken because the log had no room.",
-                    &not_taken_items,
-                ),
-                (
-                    "alloy_otelcol_exporter_accepted_items_total".to_owned(),
-                    "Items taken into the log.",
-                    &figures.accepted_items,
-                ),
-                (
-                    "alloy_otelcol_exporter_retried_items_total".to_owned(),
-                    "Items sent again after an error that may pass.",
-                    &figures.retried_items,
-                ),
-                (
-                    "alloy_otelcol_exporter_sent_bytes_total".to_owned(),
-                    "Bytes of acknowledged requests.",
-                    &figures.sent_bytes,
-                ),
-                (
-                    "alloy_otelcol_exporter_requests_total".to_owned(),
-                    "Requests answered, timed out or failed.",
-                    &figures.requests,
-                ),
-            ] {
-                page.counter(&name, help, &labels, count(value));
-            }
-            figures.collect_rejected(page, "alloy_otelcol_exporter_rejected_items_total", &labels);
-            page.histogram(
-                "alloy_otelcol_exporter_request_seconds",
-                "Time of one request.",
-                &labels,
-                &figures.request_seconds,
-            );
-            outbox.collect(page, &labels);
-        }
+        Sink::collect(self, page);
     }
 }
 
@@ -258,9 +213,16 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-#[async_trait]
-impl Consumer<OtlpBatch> for Exporter {
-    async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+impl Sink for Exporter {
+    const EXPORT: ExportType = ("input", export::otel_consumer);
+    type Batch = OtlpBatch;
+    type Endpoint = Signal;
+
+    fn endpoints(&self) -> &Group<Signal> {
+        &self.all
+    }
+
+    async fn store(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let Some((outbox, _)) = self.all.iter().find(|(_, signal)| *signal == batch.signal) else {
             return Ok(());
         };
@@ -278,6 +240,40 @@ impl Consumer<OtlpBatch> for Exporter {
             fits
         });
         outbox.accept_all(&pieces, false).await.map_err(|error| error.refusal(&self.id))
+    }
+
+    fn collect(&self, page: &mut Page) {
+        for (outbox, signal) in self.all.iter() {
+            let items = ["metric_points", "log_records", "spans"][*signal as usize];
+            let labels = [("signal", signal.name()), ("url", outbox.url())];
+            outbox.collect_as(page, &labels, "alloy_otelcol_exporter_rejected_items_total", |page, metrics| {
+                write_metrics! { page,
+                    /// Items that the endpoint has acknowledged.
+                    counter(&format!("otelcol_exporter_sent_{items}_total")) = metrics.sent_items,
+                    /// Items that the endpoint refused for good.
+                    counter(&format!("otelcol_exporter_send_failed_{items}_total")) = metrics.rejected_items,
+                    /// Items not taken because the log had no room.
+                    counter(&format!("otelcol_exporter_enqueue_failed_{items}_total")) = metrics.not_taken_items(),
+                    /// Items taken into the log.
+                    counter("alloy_otelcol_exporter_accepted_items_total") = metrics.accepted_items,
+                    /// Items sent again after an error that may pass.
+                    counter("alloy_otelcol_exporter_retried_items_total") = metrics.retried_items,
+                    /// Bytes of acknowledged requests.
+                    counter("alloy_otelcol_exporter_sent_bytes_total") = metrics.sent_bytes,
+                    /// Requests answered, timed out or failed.
+                    counter("alloy_otelcol_exporter_requests_total") = metrics.requests,
+                    /// Time of one request.
+                    histogram("alloy_otelcol_exporter_request_seconds") = metrics.request_seconds,
+                }
+            });
+        }
+    }
+}
+
+#[async_trait]
+impl Consumer<OtlpBatch> for Exporter {
+    async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+        self.store(batch).await
     }
 
     async fn durable(&self) {

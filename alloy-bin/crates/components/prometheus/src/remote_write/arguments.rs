@@ -73,16 +73,17 @@ impl Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let arguments = Arguments {
+        Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
-            endpoints: body.blocks("endpoint"),
+            endpoints: EndpointBlock::read_all(body),
             wal: body.block("wal").unwrap_or_default(),
-        };
-        if arguments.endpoints.is_empty() {
-            body.error("missing required block \"endpoint\"");
         }
-        EndpointBlock::check_names(body, arguments.endpoints.iter().map(|endpoint| &endpoint.common));
-        arguments
+    }
+}
+
+impl AsRef<EndpointBlock> for EndpointArguments {
+    fn as_ref(&self) -> &EndpointBlock {
+        &self.common
     }
 }
 

@@ -5,8 +5,11 @@ mod real;
 
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
 use super::arguments::Queue;
 use super::*;
+use alloy_delivery::Outbox;
 use alloy_formats::telemetry::{Metadata, MetricType};
 use alloy_testing::Receiver;
 
@@ -184,10 +187,9 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
 fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
     let arguments = decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
     let external = Labels::new([("z", "1")]);
-    let all = arguments.endpoints.iter();
-    let all =
-        all.map(|endpoint| RemoteWrite::endpoint(endpoint, &arguments.wal, &external, storage, DEADLINE));
-    let all = Group::new(all.collect::<anyhow::Result<_>>().expect("the log can be opened"), Vec::new());
+    let (options, state) =
+        arguments.endpoints[0].options(&arguments.wal, &external, storage, DEADLINE).unwrap();
+    let all = Group::new(vec![(Outbox::open(options).expect("the log can be opened"), state)], Vec::new());
     Arc::new(Endpoints {
         id: "test".into(),
         all,
@@ -226,19 +228,19 @@ async fn families_are_described_as_the_configuration_says() {
         });
         let telling = tokio::spawn({
             let endpoints = endpoints.clone();
-            async move { endpoints.tell(0).await }
+            async move { endpoints.send_metadata(0).await }
         });
-        endpoints.consume(&described(10)).await.unwrap();
+        endpoints.store(&described(10)).await.unwrap();
         let told = async {
             while receiver.counts().metadata < 3 * turns + described_series {
-                endpoints.flush().await;
+                endpoints.all.flush().await;
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
         tokio::time::timeout(PATIENCE, told).await.expect("it is told in time");
         telling.abort();
         let _ = telling.await;
-        endpoints.flush().await;
+        endpoints.all.flush().await;
         let counts = receiver.counts();
         assert_eq!((counts.samples, counts.malformed_requests), (2, 0), "{said}");
         // The turn that was aborted may have arrived without being counted.

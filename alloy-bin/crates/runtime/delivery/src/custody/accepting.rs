@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use alloy_wal::{Position, Wal};
 
 use super::{Custody, now_ms};
-use crate::figures::add;
 use crate::keeper::Round;
+use crate::metrics::add;
 use crate::{Error, Piece};
 
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and

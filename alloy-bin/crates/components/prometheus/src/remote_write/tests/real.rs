@@ -111,9 +111,9 @@ async fn all_but_the_late_one_arrive(more: &[&str], message: &str, newer: bool) 
     });
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     for age in [30_000, 20_000, 10_000] {
-        endpoints.consume(&scrape(1, 0..100, now - age)).await.unwrap();
+        endpoints.store(&scrape(1, 0..100, now - age)).await.unwrap();
     }
-    endpoints.flush().await;
+    endpoints.all.flush().await;
     let (outbox, _) = endpoints.all.iter().next().expect("one");
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     assert_eq!((count(&outbox.figures().sent_items), outbox.log().lag_records), (300, 0));
@@ -123,8 +123,8 @@ async fn all_but_the_late_one_arrive(more: &[&str], message: &str, newer: bool) 
     for sample in scrape(1, 1..200, now - 5_000).iter() {
         late.push_as(sample.labels, &sample);
     }
-    endpoints.consume(&late).await.unwrap();
-    endpoints.flush().await;
+    endpoints.store(&late).await.unwrap();
+    endpoints.all.flush().await;
     assert_eq!(prometheus.samples().await, 300 + 199);
     let by_reason = &outbox.figures().rejected_by_reason;
     assert_eq!(count(&by_reason[alloy_delivery::Rejection::OutOfOrder as usize]), 1);

@@ -7,7 +7,7 @@ use alloy_formats::telemetry::{Histogram, Page};
 
 /// The counters of one endpoint. Items are samples or lines.
 #[derive(Debug)]
-pub struct Figures {
+pub struct EndpointMetrics {
     /// Items stored in the log.
     pub accepted_items: AtomicU64,
     /// Items refused because the log had no room.
@@ -52,9 +52,9 @@ const REQUEST_BYTES: &[f64] =
 /// The bounds of the histogram of latencies, from half a second to an hour.
 const LATENCIES: &[f64] = &[0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0];
 
-impl Default for Figures {
+impl Default for EndpointMetrics {
     fn default() -> Self {
-        Figures {
+        EndpointMetrics {
             accepted_items: AtomicU64::new(0),
             refused_items: AtomicU64::new(0),
             offered_again_items: AtomicU64::new(0),
@@ -76,7 +76,7 @@ impl Default for Figures {
     }
 }
 
-impl Figures {
+impl EndpointMetrics {
     /// Number of items that were returned to their source, or lost, because the log had no room.
     pub fn not_taken_items(&self) -> u64 {
         let offered_again = self.offered_again_items.load(Ordering::Relaxed);
