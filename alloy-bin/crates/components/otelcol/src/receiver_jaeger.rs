@@ -2,28 +2,14 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
-use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Ingest, Output, Packets, Port};
-use alloy_component::{Component, Context, ExportType};
+use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
 use alloy_otlp::ThriftProtocol;
 
 /// The arguments of `otelcol.receiver.jaeger`.
 pub struct Arguments {
     protocols: Protocols,
     output: Output,
-}
-
-/// The block `protocols`.
-#[derive(Debug, Clone, PartialEq)]
-struct Protocols {
-    grpc: Option<Arc<GrpcSettings>>,
-    http: Option<Arc<HttpSettings>>,
-    /// The addresses for packets.
-    packets: Vec<(String, ThriftProtocol)>,
 }
 
 struct Grpc(GrpcSettings);
@@ -77,6 +63,7 @@ impl Decode for Binary {
     }
 }
 
+/// Reads the block `protocols`.
 impl Decode for Protocols {
     fn decode(body: &mut Body<'_>) -> Self {
         let compact = body.block("thrift_compact").map(|Compact(address)| (address, ThriftProtocol::Compact));
@@ -103,73 +90,19 @@ impl Decode for Arguments {
 }
 
 /// The component `otelcol.receiver.jaeger`.
-pub struct ReceiverJaeger {
-    protocols: Protocols,
-    grpc: Option<Port>,
-    http: Option<Port>,
-    packets: Vec<Packets>,
-    ingest: Arc<Ingest>,
-    id: Arc<str>,
-}
+pub type ReceiverJaeger = Receiver<Arguments>;
 
-#[async_trait]
-impl Component for ReceiverJaeger {
+impl ReceiverArguments for Arguments {
     const NAME: &'static str = "otelcol.receiver.jaeger";
-    const EXPORTS: &'static [ExportType] = &[];
-    type Arguments = Arguments;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let protocols = arguments.protocols;
-        let packets = protocols.packets.iter().map(|(address, protocol)| Packets::bind(address, *protocol));
-        Ok(ReceiverJaeger {
-            grpc: protocols.grpc.as_ref().map(|settings| settings.bind()).transpose()?,
-            http: protocols.http.as_ref().map(|settings| settings.bind()).transpose()?,
-            packets: packets.collect::<anyhow::Result<_>>()?,
-            ingest: Arc::new(Ingest::new(arguments.output)),
-            id: context.id,
-            protocols,
-        })
+    fn into_parts(self) -> (Protocols, Output) {
+        (self.protocols, self.output)
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        let ports = self.grpc.iter().chain(&self.http).map(|port| port.address().to_string());
-        let packets = self.packets.iter().map(|packets| format!("{}/udp", packets.address()));
+    fn announce(receiver: &ReceiverJaeger) {
+        let ports = receiver.grpc.iter().chain(&receiver.http).map(|port| port.address().to_string());
+        let packets = receiver.packets.iter().map(|packets| format!("{}/udp", packets.address()));
         let addresses = ports.chain(packets).collect::<Vec<_>>().join(", ");
-        tracing::info!(component_id = &*self.id, addresses, "listening for spans of Jaeger");
-        let grpc = async {
-            if let (Some(settings), Some(port)) = (&self.protocols.grpc, &self.grpc) {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
-            }
-        };
-        let http = async {
-            if let (Some(settings), Some(port)) = (&self.protocols.http, &self.http) {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
-            }
-        };
-        let packets = |index: usize| {
-            let stop = &stop;
-            async move {
-                if let Some(packets) = self.packets.get(index) {
-                    packets.serve(&self.ingest, stop).await;
-                }
-            }
-        };
-        let draining = async {
-            stop.cancelled().await;
-            self.ingest.drain();
-        };
-        tokio::join!(grpc, http, packets(0), packets(1), draining);
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let is_same = arguments.protocols == self.protocols;
-        anyhow::ensure!(is_same, "another way to listen needs the ports to be opened anew");
-        self.ingest.set_output(arguments.output);
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.ingest.collect(page);
-        self.packets.iter().for_each(|packets| packets.collect(page));
+        tracing::info!(component_id = &*receiver.id, addresses, "listening for spans of Jaeger");
     }
 }

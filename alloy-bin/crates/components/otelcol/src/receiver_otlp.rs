@@ -3,13 +3,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
-use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Ingest, Output, Port};
-use alloy_component::{Component, Context, ExportType};
+use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
 
 /// The arguments of `otelcol.receiver.otlp`.
 pub struct Arguments {
@@ -34,65 +29,19 @@ impl Decode for Arguments {
 }
 
 /// The component `otelcol.receiver.otlp`.
-pub struct ReceiverOtlp {
-    grpc: Option<(Arc<GrpcSettings>, Port)>,
-    http: Option<(Arc<HttpSettings>, Port)>,
-    ingest: Arc<Ingest>,
-    id: Arc<str>,
-}
+pub type ReceiverOtlp = Receiver<Arguments>;
 
-#[async_trait]
-impl Component for ReceiverOtlp {
+impl ReceiverArguments for Arguments {
     const NAME: &'static str = "otelcol.receiver.otlp";
-    const EXPORTS: &'static [ExportType] = &[];
-    type Arguments = Arguments;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let grpc = arguments.grpc.map(|settings| settings.bind().map(|port| (settings, port))).transpose()?;
-        let http = arguments.http.map(|settings| settings.bind().map(|port| (settings, port))).transpose()?;
-        let ingest = Arc::new(Ingest::new(arguments.output));
-        Ok(ReceiverOtlp { grpc, http, ingest, id: context.id })
+    fn into_parts(self) -> (Protocols, Output) {
+        (Protocols { grpc: self.grpc, http: self.http, packets: Vec::new() }, self.output)
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        let address = |port: &Port| port.address().to_string();
-        let grpc = self.grpc.as_ref().map(|(_, port)| address(port)).unwrap_or_default();
-        let http = self.http.as_ref().map(|(_, port)| address(port)).unwrap_or_default();
-        tracing::info!(component_id = &*self.id, grpc, http, "listening for OTLP");
-        let open = [
-            self.grpc.as_ref().map(|(settings, port)| (settings.is_open_by_default, port)),
-            self.http.as_ref().map(|(settings, port)| (settings.is_open_by_default, port)),
-        ];
-        open.into_iter()
-            .flatten()
-            .filter(|(is_open, _)| *is_open)
-            .for_each(|(_, port)| port.warn_of_open(&self.id));
-        let grpc = async {
-            if let Some((settings, port)) = &self.grpc {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
-            }
-        };
-        let http = async {
-            if let Some((settings, port)) = &self.http {
-                settings.clone().serve(port, self.ingest.clone(), stop.clone()).await;
-            }
-        };
-        let draining = async {
-            stop.cancelled().await;
-            self.ingest.drain();
-        };
-        tokio::join!(grpc, http, draining);
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let same = arguments.grpc.as_ref() == self.grpc.as_ref().map(|(settings, _)| settings)
-            && arguments.http.as_ref() == self.http.as_ref().map(|(settings, _)| settings);
-        anyhow::ensure!(same, "another way to listen needs the ports to be opened anew");
-        self.ingest.set_output(arguments.output);
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.ingest.collect(page);
+    fn announce(receiver: &ReceiverOtlp) {
+        let grpc = receiver.grpc.as_ref().map(|port| port.address().to_string()).unwrap_or_default();
+        let http = receiver.http.as_ref().map(|port| port.address().to_string()).unwrap_or_default();
+        tracing::info!(component_id = &*receiver.id, grpc, http, "listening for OTLP");
+        receiver.warn_of_open_ports();
     }
 }

@@ -3,13 +3,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use tokio_util::sync::CancellationToken;
-
-use crate::otlp::{DebugMetrics, HttpSettings, Ingest, Output, Port};
-use alloy_component::{Component, Context, ExportType};
+use crate::otlp::{DebugMetrics, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
 
 /// The arguments of `otelcol.receiver.zipkin`.
 pub struct Arguments {
@@ -25,48 +20,18 @@ impl Decode for Arguments {
 }
 
 /// The component `otelcol.receiver.zipkin`.
-pub struct ReceiverZipkin {
-    http: Arc<HttpSettings>,
-    port: Port,
-    ingest: Arc<Ingest>,
-    id: Arc<str>,
-}
+pub type ReceiverZipkin = Receiver<Arguments>;
 
-#[async_trait]
-impl Component for ReceiverZipkin {
+impl ReceiverArguments for Arguments {
     const NAME: &'static str = "otelcol.receiver.zipkin";
-    const EXPORTS: &'static [ExportType] = &[];
-    type Arguments = Arguments;
 
-    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let port = arguments.http.bind()?;
-        let ingest = Arc::new(Ingest::new(arguments.output));
-        Ok(ReceiverZipkin { http: arguments.http, port, ingest, id: context.id })
+    fn into_parts(self) -> (Protocols, Output) {
+        (Protocols { grpc: None, http: Some(self.http), packets: Vec::new() }, self.output)
     }
 
-    async fn run(&self, stop: CancellationToken) {
-        tracing::info!(component_id = &*self.id, address = %self.port.address(), "listening for spans of Zipkin");
-        if self.http.is_open_by_default {
-            self.port.warn_of_open(&self.id);
-        }
-        let serving = self.http.clone().serve(&self.port, self.ingest.clone(), stop.clone());
-        let draining = async {
-            stop.cancelled().await;
-            self.ingest.drain();
-        };
-        tokio::join!(serving, draining);
-    }
-
-    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            arguments.http == self.http,
-            "another way to listen needs the port to be opened anew"
-        );
-        self.ingest.set_output(arguments.output);
-        Ok(())
-    }
-
-    fn collect(&self, page: &mut Page) {
-        self.ingest.collect(page);
+    fn announce(receiver: &ReceiverZipkin) {
+        let address = receiver.http.as_ref().map(|port| tracing::field::display(port.address()));
+        tracing::info!(component_id = &*receiver.id, address, "listening for spans of Zipkin");
+        receiver.warn_of_open_ports();
     }
 }

@@ -1,24 +1,26 @@
 //! OTLP over HTTP: a POST request with protobuf or JSON, which is answered in the same format
-//! (<https://opentelemetry.io/docs/specs/otlp/#otlphttp>).
+//! (<https://opentelemetry.io/docs/specs/otlp/#otlphttp>). Zipkin and Jaeger use the same steps.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 
-use super::ingest::{Encoding, Ingest, Refusal, Transport};
+use super::ingest::{Encoding, Ingest, Refusal, Transport, read_otlp};
 use super::listener::{Manners, Port, client_of};
 use super::reply::Reply;
 use super::settings::{HttpProtocol, HttpSettings, Keepalive};
 use super::{jaeger, zipkin};
 use alloy_formats::Compression;
-use alloy_formats::telemetry::Signal;
+use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp::{export_response, status};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
 impl HttpSettings {
     /// Binds the port.
@@ -50,13 +52,7 @@ async fn answer(settings: &HttpSettings, ingest: &Ingest, request: Request<Incom
     let is_http1 = request.version() < http::Version::HTTP_2;
     let mut response = match &allowed {
         Some(_) if is_preflight => empty(StatusCode::NO_CONTENT),
-        _ => match settings.protocol {
-            HttpProtocol::Otlp => receive(settings, ingest, request).await,
-            HttpProtocol::Zipkin { reads_tags } => {
-                zipkin::receive(settings, ingest, request, reads_tags).await
-            }
-            HttpProtocol::Jaeger => jaeger::receive(settings, ingest, request).await,
-        },
+        _ => respond_to(settings, ingest, request).await,
     };
     response.headers_mut().extend(allowed.unwrap_or_default());
     if ingest.draining.is_cancelled() && is_http1 {
@@ -65,63 +61,135 @@ async fn answer(settings: &HttpSettings, ingest: &Ingest, request: Request<Incom
     response
 }
 
-async fn receive(settings: &HttpSettings, ingest: &Ingest, request: Request<Incoming>) -> Response<Reply> {
-    let (head, body) = request.into_parts();
-    let content_type = content_type(&head.headers);
+async fn respond_to(settings: &HttpSettings, ingest: &Ingest, request: Request<Incoming>) -> Response<Reply> {
     // Requests without a known content type are answered in JSON, because a human may read the
     // answer.
-    let encoding = content_type.unwrap_or(Encoding::Json);
-    let Some(signal) =
-        Signal::ALL.into_iter().find(|signal| settings.paths[*signal as usize] == head.uri.path())
-    else {
-        return refused(StatusCode::NOT_FOUND, 5, "404 page not found", None, encoding);
+    let encoding = content_type(request.headers()).unwrap_or(Encoding::Json);
+    let result = match settings.protocol {
+        HttpProtocol::Otlp => receive(settings, ingest, request).await,
+        HttpProtocol::Zipkin { reads_tags } => zipkin::receive(settings, ingest, request, reads_tags).await,
+        HttpProtocol::Jaeger => jaeger::receive(settings, ingest, request).await,
     };
-    if head.method != Method::POST {
-        let text = "405 method not allowed, supported: [POST]";
-        let mut response = refused(StatusCode::METHOD_NOT_ALLOWED, 12, text, None, encoding);
+    let HttpError { http, code, why, after } = match result {
+        Ok(response) => return response,
+        Err(error) => error,
+    };
+    // OTLP has the error as a `google.rpc.Status`.
+    let mut response = match (settings.protocol, encoding) {
+        (HttpProtocol::Otlp, Encoding::Protobuf) => respond(http, status(code, &why, after), PROTOBUF),
+        (HttpProtocol::Otlp, Encoding::Json) => {
+            respond(http, serde_json::json!({ "code": code, "message": why }).to_string(), JSON)
+        }
+        _ => respond(http, why, TEXT),
+    };
+    if let Some(after) = after {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(after.as_secs().max(1)));
+    }
+    if http == StatusCode::METHOD_NOT_ALLOWED {
         response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
-        return response;
     }
-    if settings.auth.as_ref().is_some_and(|auth| !auth.allows(&head.headers)) {
-        let text = "the credentials are missing or wrong";
-        return refused(StatusCode::UNAUTHORIZED, 16, text, None, encoding);
+    response
+}
+
+/// The answer to a request that is refused.
+pub(super) struct HttpError {
+    http: StatusCode,
+    /// The status code of gRPC.
+    code: u32,
+    why: String,
+    after: Option<Duration>,
+}
+
+impl HttpError {
+    pub(super) fn not_found(why: &str) -> Self {
+        HttpError::new(StatusCode::NOT_FOUND, 5, why)
     }
-    if content_type.is_none() {
+
+    pub(super) fn unsupported(why: &str) -> Self {
+        HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, 12, why)
+    }
+
+    fn new(http: StatusCode, code: u32, why: &str) -> Self {
+        HttpError { http, code, why: why.to_owned(), after: None }
+    }
+}
+
+impl From<Refusal> for HttpError {
+    fn from(refusal: Refusal) -> Self {
+        let (http, code, why, after) = match refusal {
+            Refusal::Malformed(why) => (StatusCode::BAD_REQUEST, 3, why, None),
+            Refusal::TooLarge(why) => (StatusCode::PAYLOAD_TOO_LARGE, 8, why, None),
+            Refusal::Full(why, after) => (StatusCode::TOO_MANY_REQUESTS, 8, why, Some(after)),
+            Refusal::Unavailable(why, after) => (StatusCode::SERVICE_UNAVAILABLE, 14, why, Some(after)),
+            // The status is not 408, because OTLP clients repeat a request only after 429, 502, 503 and
+            // 504.
+            Refusal::TimedOut(why) => (StatusCode::SERVICE_UNAVAILABLE, 4, why, None),
+        };
+        HttpError { http, code, why, after }
+    }
+}
+
+async fn receive(
+    settings: &HttpSettings,
+    ingest: &Ingest,
+    request: Request<Incoming>,
+) -> Result<Response<Reply>, HttpError> {
+    let signal =
+        Signal::ALL.into_iter().find(|signal| settings.paths[*signal as usize] == request.uri().path());
+    let signal = signal.ok_or_else(|| HttpError::not_found("404 page not found"))?;
+    admit(settings, &request)?;
+    let Some(encoding) = content_type(request.headers()) else {
         let text = "415 unsupported media type, supported: [application/json, application/x-protobuf]";
-        return refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, 12, text, None, encoding);
-    }
-    let compression = match compression(settings, &head.headers) {
-        Ok(compression) => compression,
-        Err(text) => return refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, 12, &text, None, encoding),
+        return Err(HttpError::unsupported(text));
     };
+    let bytes_max = settings.body_bytes_max;
+    let read = move |plain| read_otlp(signal, encoding, plain, bytes_max);
+    let (rejected, reason) = take(settings, ingest, request, signal, read).await?;
+    Ok(taken_but(signal, rejected, &reason, encoding))
+}
+
+/// Checks the method and the credentials of a request.
+pub(super) fn admit(settings: &HttpSettings, request: &Request<Incoming>) -> Result<(), HttpError> {
+    if request.method() != Method::POST {
+        let text = "405 method not allowed, supported: [POST]";
+        return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, 12, text));
+    }
+    if settings.auth.as_ref().is_some_and(|auth| !auth.allows(request.headers())) {
+        return Err(HttpError::new(StatusCode::UNAUTHORIZED, 16, "the credentials are missing or wrong"));
+    }
+    Ok(())
+}
+
+/// Reads a message with `read`, and passes it on. Returns the number of items that the consumers
+/// have dropped, with the reason.
+pub(super) async fn take(
+    settings: &HttpSettings,
+    ingest: &Ingest,
+    request: Request<Incoming>,
+    signal: Signal,
+    read: impl FnOnce(Bytes) -> Result<OtlpBatch, String> + Send + 'static,
+) -> Result<(u64, String), HttpError> {
+    let (head, body) = request.into_parts();
+    let compression = compression(settings, &head.headers).map_err(|text| HttpError::unsupported(&text))?;
+    let is_copied = compression != Compression::None
+        || settings.protocol != HttpProtocol::Otlp
+        || content_type(&head.headers) == Some(Encoding::Json);
     let bytes_max = settings.body_bytes_max;
     let mut items = 0;
     let result = async {
         let (body, mut room) = ingest.read(body, bytes_max, settings.read_timeout).await?;
-        let mut batch = ingest.decode((signal, encoding), body, compression, bytes_max, &mut room).await?;
-        (items, batch.client) = (batch.items, client_of(&head.extensions));
+        let mut batch = ingest.decode_by(read, is_copied, body, compression, bytes_max, &mut room).await?;
+        items = batch.items;
+        batch.client = client_of(&head.extensions);
         ingest.deliver(&batch, settings.write_timeout).await
     };
     let result = result.await;
     ingest.count(Transport::Http, signal, items, result.as_ref().map(drop));
-    match result {
-        Ok((rejected, reason)) => taken_but(signal, rejected, &reason, encoding),
-        Err(Refusal::Malformed(why)) => refused(StatusCode::BAD_REQUEST, 3, &why, None, encoding),
-        Err(Refusal::TooLarge(why)) => refused(StatusCode::PAYLOAD_TOO_LARGE, 8, &why, None, encoding),
-        Err(Refusal::Full(why, after)) => {
-            refused(StatusCode::TOO_MANY_REQUESTS, 8, &why, Some(after), encoding)
-        }
-        Err(Refusal::Unavailable(why, after)) => {
-            refused(StatusCode::SERVICE_UNAVAILABLE, 14, &why, Some(after), encoding)
-        }
-        // The status is not 408, because OTLP clients repeat a request only after 429, 502, 503 and
-        // 504.
-        Err(Refusal::TimedOut(why)) => refused(StatusCode::SERVICE_UNAVAILABLE, 4, &why, None, encoding),
-    }
+    Ok(result?)
 }
 
 /// Returns the compression of the body, or an error that lists the accepted ones.
-pub(super) fn compression(settings: &HttpSettings, headers: &HeaderMap) -> Result<Compression, String> {
+fn compression(settings: &HttpSettings, headers: &HeaderMap) -> Result<Compression, String> {
     let name = headers.get(header::CONTENT_ENCODING).map_or(Ok(""), HeaderValue::to_str).ok();
     let name = name.map(|name| if name == "identity" { "" } else { name });
     let taken = name.filter(|name| settings.compressions.iter().any(|taken| taken == name));
@@ -141,43 +209,19 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<Encoding> {
 }
 
 fn taken_but(signal: Signal, rejected: u64, reason: &str, encoding: Encoding) -> Response<Reply> {
-    let reply = match encoding {
-        Encoding::Protobuf => Reply::of(export_response(rejected, reason)),
-        Encoding::Json if rejected == 0 => Reply::of(r#"{"partialSuccess":{}}"#),
+    match encoding {
+        Encoding::Protobuf => respond(StatusCode::OK, export_response(rejected, reason), PROTOBUF),
+        Encoding::Json if rejected == 0 => respond(StatusCode::OK, r#"{"partialSuccess":{}}"#, JSON),
         Encoding::Json => {
             let name = ["rejectedDataPoints", "rejectedLogRecords", "rejectedSpans"][signal as usize];
             let partial = serde_json::json!({ name: rejected.to_string(), "errorMessage": reason });
-            Reply::of(serde_json::json!({ "partialSuccess": partial }).to_string())
+            respond(StatusCode::OK, serde_json::json!({ "partialSuccess": partial }).to_string(), JSON)
         }
-    };
-    respond(StatusCode::OK, reply, encoding)
-}
-
-/// Returns an error response with a `google.rpc.Status`, which contains a gRPC status code.
-fn refused(
-    http: StatusCode,
-    code: u32,
-    why: &str,
-    after: Option<Duration>,
-    encoding: Encoding,
-) -> Response<Reply> {
-    let reply = match encoding {
-        Encoding::Protobuf => Reply::of(status(code, why, after)),
-        Encoding::Json => Reply::of(serde_json::json!({ "code": code, "message": why }).to_string()),
-    };
-    let mut response = respond(http, reply, encoding);
-    if let Some(after) = after {
-        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(after.as_secs().max(1)));
     }
-    response
 }
 
-fn respond(code: StatusCode, reply: Reply, encoding: Encoding) -> Response<Reply> {
-    let kind = match encoding {
-        Encoding::Protobuf => PROTOBUF,
-        Encoding::Json => JSON,
-    };
-    let mut response = Response::new(reply);
+pub(super) fn respond(code: StatusCode, body: impl Into<Bytes>, kind: &'static str) -> Response<Reply> {
+    let mut response = Response::new(Reply::of(body));
     *response.status_mut() = code;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response

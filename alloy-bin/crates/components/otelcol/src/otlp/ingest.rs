@@ -150,10 +150,7 @@ impl Ingest {
         bytes_max: usize,
         room: &mut Reservation,
     ) -> Result<OtlpBatch, Refusal> {
-        let read = move |plain: Bytes| match encoding {
-            Encoding::Protobuf => check_otlp(signal, plain).map_err(|error| error.to_string()),
-            Encoding::Json => otlp_from_json(signal, &plain, bytes_max).map_err(|error| error.to_string()),
-        };
+        let read = move |plain| read_otlp(signal, encoding, plain, bytes_max);
         let is_copied = compression != Compression::None || encoding == Encoding::Json;
         self.decode_by(read, is_copied, body, compression, bytes_max, room).await
     }
@@ -264,5 +261,18 @@ impl Ingest {
             /// Memory of requests that are not answered yet.
             gauge("alloy_otelcol_receiver_request_bytes") = self.memory.used_bytes(),
         }
+    }
+}
+
+/// Checks all of a message, and converts JSON to protobuf.
+pub(super) fn read_otlp(
+    signal: Signal,
+    encoding: Encoding,
+    plain: Bytes,
+    bytes_max: usize,
+) -> Result<OtlpBatch, String> {
+    match encoding {
+        Encoding::Protobuf => check_otlp(signal, plain).map_err(|error| error.to_string()),
+        Encoding::Json => otlp_from_json(signal, &plain, bytes_max).map_err(|error| error.to_string()),
     }
 }

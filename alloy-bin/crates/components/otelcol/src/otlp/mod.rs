@@ -2,6 +2,7 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
+//! | `receiver.rs` | the component that the receivers share |
 //! | `settings.rs` | the blocks `grpc` and `http` of a receiver |
 //! | `listener.rs` | a port: connections, TLS, limits, and a shutdown that loses no request |
 //! | `grpc.rs`, `http.rs` | convert a request of either protocol to a message, and the result to a response |
@@ -31,6 +32,7 @@ mod ingest;
 mod jaeger;
 mod listener;
 mod packets;
+mod receiver;
 mod reply;
 mod settings;
 mod storage;
@@ -44,6 +46,7 @@ pub use exporter::{Balance, Destination, Exporter};
 pub use ingest::{Ingest, IngestMetrics, IngestMetrics as Figures};
 pub use listener::Port;
 pub use packets::Packets;
+pub(crate) use receiver::{Protocols, Receiver, ReceiverArguments};
 pub use settings::{GrpcSettings, HttpSettings};
 pub use storage::Storage;
 
