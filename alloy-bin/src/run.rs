@@ -1,6 +1,7 @@
 //! The command `alloy run`: connects all parts of the agent, and defines the order of start and
 //! stop.
 
+use alloy_formats::telemetry::write_metrics;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -273,7 +274,9 @@ struct BuildInfo;
 
 impl Collect for BuildInfo {
     fn collect(&self, page: &mut Page) {
-        let help = "The version of the agent.";
-        page.gauge("alloy_build_info", help, &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
+        write_metrics! { page,
+            /// The version of the agent.
+            gauge("alloy_build_info", version = env!("CARGO_PKG_VERSION")) = 1.0,
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::known_series::KnownSeries;
 use super::{LabelSet, Rules};
-use alloy_formats::telemetry::{Labels, LabelsRef, STALE_NAN, SampleBatch};
+use alloy_formats::telemetry::{Labels, LabelsRef, STALE_NAN, SampleBatch, metrics};
 
 /// The number of locks. Batches of different targets seldom wait for each other. A series always
 /// arrives with the same target's key.
@@ -37,25 +37,27 @@ pub struct Relabeler {
     entries: AtomicUsize,
     pub(super) known: KnownSeries,
     /// The counters.
-    pub figures: Figures,
+    pub figures: RelabelMetrics,
 }
 
-/// The counters of a relabeler.
-#[derive(Debug, Default)]
-pub struct Figures {
-    /// Samples received.
-    pub processed: AtomicU64,
-    /// Samples that were not dropped.
-    pub written: AtomicU64,
-    /// Samples whose series was in the cache.
-    pub hits: AtomicU64,
-    /// Samples whose series had to be processed by the rules.
-    pub misses: AtomicU64,
-    /// Series that were removed because of their age.
-    pub expired: AtomicU64,
+metrics! {
+    /// The counters of a relabeler.
+    #[derive(Debug, Default)]
+    pub struct RelabelMetrics {
+        /// Total number of metrics processed.
+        pub processed: AtomicU64 = counter("prometheus_relabel_metrics_processed"),
+        /// Total number of metrics written.
+        pub written: AtomicU64 = counter("prometheus_relabel_metrics_written"),
+        /// Total number of cache hits.
+        pub hits: AtomicU64 = counter("prometheus_relabel_cache_hits"),
+        /// Total number of cache misses.
+        pub misses: AtomicU64 = counter("prometheus_relabel_cache_misses"),
+        /// Series forgotten because they were not seen for cache_ttl.
+        pub expired: AtomicU64 = counter("prometheus_relabel_cache_ttl_evictions_total"),
+    }
 }
 
-impl Figures {
+impl RelabelMetrics {
     /// Counts the samples of a batch whose series are known, and those that were kept.
     pub(super) fn known(&self, processed: usize, written: usize) {
         self.processed.fetch_add(processed as u64, Relaxed);
@@ -90,7 +92,7 @@ struct Slot {
 impl Relabeler {
     /// Creates a relabeler with an empty cache.
     pub fn new(rules: Rules, added: Labels, limit: CacheLimit) -> Self {
-        let (entries, figures) = (AtomicUsize::new(0), Figures::default());
+        let (entries, figures) = (AtomicUsize::new(0), RelabelMetrics::default());
         let known = KnownSeries::default();
         Relabeler { rules, added, limit, shards: Default::default(), entries, known, figures }
     }

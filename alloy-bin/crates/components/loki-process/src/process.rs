@@ -12,7 +12,7 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
 
 mod blocks;
 mod databases;
@@ -39,15 +39,17 @@ pub struct Process {
     receiver: Arc<Receiver>,
 }
 
-/// The receiver to which other components send. It stays the same when the arguments change.
-struct Receiver {
-    /// The ID of the component.
-    id: Arc<str>,
-    now: Current<Now>,
-    /// The number of dropped lines, by reason.
-    dropped: Mutex<BTreeMap<String, u64>>,
-    /// The number of texts that `stage.truncate` has cut, by kind.
-    cut: Mutex<BTreeMap<&'static str, u64>>,
+metrics! {
+    /// The receiver to which other components send. It stays the same when the arguments change.
+    struct Receiver {
+        /// The ID of the component.
+        id: Arc<str>,
+        now: Current<Now>,
+        /// A count of all log lines dropped as a result of a pipeline stage.
+        dropped: Mutex<BTreeMap<String, u64>> = counter("loki_process_dropped_lines_total", reason),
+        /// A count of all log lines, labels, extracted values and metadata that were truncated.
+        cut: Mutex<BTreeMap<&'static str, u64>> = counter("loki_process_truncated_fields_total", field),
+    }
 }
 
 /// The settings that result from the arguments.
@@ -94,20 +96,15 @@ impl Component for Process {
     }
 
     fn collect(&self, page: &mut Page) {
-        const DROPPED: &str = "A count of all log lines dropped as a result of a pipeline stage.";
-        for (reason, lines) in &*self.receiver.dropped.lock().unwrap_or_else(PoisonError::into_inner) {
-            page.counter("loki_process_dropped_lines_total", DROPPED, &[("reason", reason)], *lines);
-        }
-        const CUT: &str =
-            "A count of all log lines, labels, extracted values and metadata that were truncated.";
-        for (kind, texts) in &*self.receiver.cut.lock().unwrap_or_else(PoisonError::into_inner) {
-            page.counter("loki_process_truncated_fields_total", CUT, &[("field", kind)], *texts);
-        }
+        self.receiver.collect(page);
         let now = self.receiver.now.get();
         now.pipeline.series().collect(page, now_ns());
         for (name, value, lines) in now.pipeline.limited() {
-            let labels = [("label_name", name), ("label_value", value.as_str())];
-            page.counter("loki_process_dropped_lines_by_label_total", DROPPED, &labels, lines);
+            write_metrics! { page,
+                /// A count of all log lines dropped as a result of a pipeline stage.
+                counter("loki_process_dropped_lines_by_label_total", label_name = name, label_value = &*value) =
+                    lines,
+            }
         }
     }
 }

@@ -16,7 +16,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value, meaningless};
 use alloy_formats::hex;
-use alloy_formats::telemetry::{LogBatch, LogEntry, LogStream, Page};
+use alloy_formats::telemetry::{Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics};
 use alloy_go_compat::regex::go_regex;
 
 /// The arguments of the block.
@@ -86,12 +86,15 @@ impl Decode for Arguments {
 /// The `loki.secretfilter` component.
 pub struct SecretFilter(Arc<Receiver>);
 
-/// The receiver that the component exports. It stays the same when the arguments change.
-struct Receiver {
-    now: Current<Now>,
-    /// The number of replaced secrets by rule and origin.
-    redacted: Mutex<BTreeMap<(&'static str, String), u64>>,
-    bypassed: AtomicU64,
+metrics! {
+    /// The receiver that the component exports. It stays the same when the arguments change.
+    struct Receiver {
+        now: Current<Now>,
+        /// The number of replaced secrets by rule and origin.
+        redacted: Mutex<BTreeMap<(&'static str, String), u64>>,
+        /// Total number of entries that were not searched because of rate.
+        bypassed: AtomicU64 = counter("loki_secretfilter_entries_bypassed_total"),
+    }
 }
 
 struct Now {
@@ -199,16 +202,19 @@ impl Component for SecretFilter {
     }
 
     fn collect(&self, page: &mut Page) {
+        self.0.collect(page);
         let redacted = self.0.redacted.lock().unwrap_or_else(PoisonError::into_inner);
-        let help = "Total number of secrets that have been redacted.";
-        page.counter("loki_secretfilter_secrets_redacted_total", help, &[], redacted.values().sum());
-        let help = "Number of secrets redacted, by rule and by the value of origin_label.";
-        for ((rule, origin), count) in &*redacted {
-            let labels = [("rule", *rule), ("origin", origin.as_str())];
-            page.counter("loki_secretfilter_secrets_redacted_by_category_total", help, &labels, *count);
+        write_metrics! { page,
+            /// Total number of secrets that have been redacted.
+            counter("loki_secretfilter_secrets_redacted_total") = redacted.values().sum::<u64>(),
         }
-        let help = "Total number of entries that were not searched because of rate.";
-        page.counter("loki_secretfilter_entries_bypassed_total", help, &[], self.0.bypassed.load(Relaxed));
+        for ((rule, origin), count) in &*redacted {
+            write_metrics! { page,
+                /// Number of secrets redacted, by rule and by the value of origin_label.
+                counter("loki_secretfilter_secrets_redacted_by_category_total", rule = *rule, origin = &**origin) =
+                    count,
+            }
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use twox_hash::XxHash64;
 
 use alloy_component::relabel::{LabelSet, Rules};
 use alloy_component::{ConsumeError, Current, Fanout, Health, UniqueTimes};
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Page};
+use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, metrics};
 
 use crate::arguments::Reading;
 use crate::framing::Frame;
@@ -35,7 +35,7 @@ pub(crate) struct Intake {
     turns: [tokio::sync::Mutex<()>; LANES],
     times: UniqueTimes,
     warned: Mutex<Option<Instant>>,
-    pub(crate) figures: Figures,
+    pub(crate) metrics: SyslogMetrics,
 }
 
 /// The settings that result from the arguments.
@@ -46,14 +46,22 @@ pub(crate) struct Now {
     pub(crate) readings: Vec<Reading>,
 }
 
-#[derive(Default)]
-pub(crate) struct Figures {
-    entries: AtomicU64,
-    refused: AtomicU64,
-    empty: AtomicU64,
-    cut: AtomicU64,
-    dropped: AtomicU64,
-    pub(crate) connections: AtomicU64,
+metrics! {
+    #[derive(Default)]
+    pub(crate) struct SyslogMetrics {
+        /// Lines that were forwarded.
+        entries: AtomicU64 = counter("loki_source_syslog_entries_total"),
+        /// Messages that were refused: they are no syslog.
+        refused: AtomicU64 = counter("loki_source_syslog_parsing_errors_total"),
+        /// Messages without a text.
+        empty: AtomicU64 = counter("loki_source_syslog_empty_messages_total"),
+        /// Messages that were too long.
+        cut: AtomicU64 = counter("alloy_loki_source_syslog_truncated_messages_total"),
+        /// Lines that the rules have dropped.
+        dropped: AtomicU64 = counter("alloy_loki_source_syslog_dropped_entries_total"),
+        /// Open TCP connections.
+        pub(crate) connections: AtomicU64 = gauge("alloy_loki_source_syslog_connections"),
+    }
 }
 
 /// The sender of messages.
@@ -80,7 +88,7 @@ impl Intake {
             turns: std::array::from_fn(|_| tokio::sync::Mutex::default()),
             times: UniqueTimes::default(),
             warned: Mutex::default(),
-            figures: Figures::default(),
+            metrics: SyslogMetrics::default(),
         }
     }
 
@@ -91,25 +99,6 @@ impl Intake {
     /// Sets the settings for the next messages.
     pub(crate) fn set(&self, now: Now) {
         self.now.set(now);
-    }
-
-    pub(crate) fn collect(&self, page: &mut Page) {
-        let Figures { entries, refused, empty, cut, dropped, connections } = &self.figures;
-        for (name, help, value) in [
-            ("loki_source_syslog_entries_total", "Lines that were forwarded.", entries),
-            (
-                "loki_source_syslog_parsing_errors_total",
-                "Messages that were refused: they are no syslog.",
-                refused,
-            ),
-            ("loki_source_syslog_empty_messages_total", "Messages without a text.", empty),
-            ("alloy_loki_source_syslog_truncated_messages_total", "Messages that were too long.", cut),
-            ("alloy_loki_source_syslog_dropped_entries_total", "Lines that the rules have dropped.", dropped),
-        ] {
-            page.counter(name, help, &[], value.load(Relaxed));
-        }
-        let help = "Open TCP connections.";
-        page.gauge("alloy_loki_source_syslog_connections", help, &[], connections.load(Relaxed) as f64);
     }
 
     /// Forwards messages. Returns when the receivers have accepted all of them: until then, the
@@ -141,7 +130,7 @@ impl Intake {
             if was_refused.load(Relaxed) {
                 self.health.ok();
             }
-            self.figures.entries.fetch_add(batch.len() as u64, Relaxed);
+            self.metrics.entries.fetch_add(batch.len() as u64, Relaxed);
         }
     }
 
@@ -157,7 +146,7 @@ impl Intake {
         let bytes = match frame {
             Frame::Whole(bytes) => bytes,
             Frame::Cut(bytes) => {
-                self.figures.cut.fetch_add(1, Relaxed);
+                self.metrics.cut.fetch_add(1, Relaxed);
                 self.warn(sender, "a syslog message is too long and was cut (max_message_length)", "", bytes);
                 bytes
             }
@@ -176,13 +165,13 @@ impl Intake {
             }
         };
         if message.text.is_empty() {
-            self.figures.empty.fetch_add(1, Relaxed);
+            self.metrics.empty.fetch_add(1, Relaxed);
             if !(reading.allow_empty && message.is_5424) {
                 return None;
             }
         }
         let Some(labels) = labels(rules, reading, sender, &message) else {
-            self.figures.dropped.fetch_add(1, Relaxed);
+            self.metrics.dropped.fetch_add(1, Relaxed);
             return None;
         };
         let text = if reading.use_whole_message && message.is_5424 { whole } else { message.text };
@@ -191,7 +180,7 @@ impl Intake {
     }
 
     fn refuse(&self, sender: &Sender, reason: &str, message: &[u8]) {
-        self.figures.refused.fetch_add(1, Relaxed);
+        self.metrics.refused.fetch_add(1, Relaxed);
         self.warn(sender, "a syslog message was refused", reason, message);
     }
 

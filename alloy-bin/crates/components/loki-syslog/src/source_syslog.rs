@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Fanout};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Collect, Page, write_metrics};
 use alloy_server::Tls;
 
 use crate::arguments::{Listener, Protocol, Socket};
@@ -72,18 +72,15 @@ impl Component for SourceSyslog {
     }
 
     fn collect(&self, page: &mut Page) {
-        self.intake.collect(page);
+        self.intake.metrics.collect(page);
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for ((socket, _), address) in self.sockets.iter().zip(open) {
             if let Some(address) = address.filter(|_| socket.protocol == Protocol::Udp) {
-                let help = "Datagrams that the kernel has dropped, because they were not read fast enough.";
-                let name = "alloy_loki_source_syslog_udp_dropped_total";
-                page.counter(
-                    name,
-                    help,
-                    &[("address", &socket.address)],
-                    alloy_server::datagrams::dropped(address),
-                );
+                write_metrics! { page,
+                    /// Datagrams that the kernel has dropped, because they were not read fast enough.
+                    counter("alloy_loki_source_syslog_udp_dropped_total", address = &*socket.address) =
+                        alloy_server::datagrams::dropped(address),
+                }
             }
         }
     }

@@ -97,7 +97,7 @@ impl Port {
         let has_rules = !self.intake.now().rules.is_empty();
         let names = if has_rules { names(address).await } else { Arc::default() };
         let sender = Sender { address, names };
-        let connections = &self.intake.figures.connections;
+        let connections = &self.intake.metrics.connections;
         connections.fetch_add(1, Relaxed);
         match self.tls.as_ref().map(|tls| acceptor(&tls.config())) {
             None => self.read(Stream::Plain(stream), &sender, closed).await,

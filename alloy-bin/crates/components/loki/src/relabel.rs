@@ -13,7 +13,7 @@ use alloy_component::{
     Unfinished, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
-use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page};
+use alloy_formats::telemetry::{Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -41,15 +41,21 @@ pub struct Relabel {
 /// The receiver to which other components send. It stays the same when the arguments change.
 struct Receiver {
     now: Current<Now>,
-    figures: Figures,
+    metrics: RelabelMetrics,
 }
 
-#[derive(Default)]
-struct Figures {
-    processed: AtomicU64,
-    written: AtomicU64,
-    hits: AtomicU64,
-    misses: AtomicU64,
+metrics! {
+    #[derive(Default)]
+    struct RelabelMetrics {
+        /// Total number of log entries processed.
+        processed: AtomicU64 = counter("loki_relabel_entries_processed"),
+        /// Total number of log entries forwarded.
+        written: AtomicU64 = counter("loki_relabel_entries_written"),
+        /// Total number of cache hits.
+        hits: AtomicU64 = counter("loki_relabel_cache_hits"),
+        /// Total number of cache misses.
+        misses: AtomicU64 = counter("loki_relabel_cache_misses"),
+    }
 }
 
 /// The settings that result from the arguments.
@@ -69,11 +75,11 @@ impl Now {
 
     /// Returns the remaining streams and, for each of them, the place of its first entry in the old
     /// batch.
-    fn relabel(&self, batch: &LogBatch, figures: &Figures) -> (LogBatch, Vec<usize>) {
+    fn relabel(&self, batch: &LogBatch, metrics: &RelabelMetrics) -> (LogBatch, Vec<usize>) {
         let mut kept = batch.with_streams(Vec::new());
         let (mut places, mut place) = (Vec::new(), 0);
         for stream in &batch.streams {
-            if let Some(labels) = self.outcome(&stream.labels, figures) {
+            if let Some(labels) = self.outcome(&stream.labels, metrics) {
                 kept.streams.push(LogStream { labels, entries: stream.entries.clone() });
                 places.push(place);
             }
@@ -82,13 +88,13 @@ impl Now {
         (kept, places)
     }
 
-    fn outcome(&self, labels: &Labels, figures: &Figures) -> Option<Labels> {
+    fn outcome(&self, labels: &Labels, metrics: &RelabelMetrics) -> Option<Labels> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(outcome) = known.get(labels) {
-            figures.hits.fetch_add(1, Relaxed);
+            metrics.hits.fetch_add(1, Relaxed);
             return outcome.clone();
         }
-        figures.misses.fetch_add(1, Relaxed);
+        metrics.misses.fetch_add(1, Relaxed);
         let mut set = LabelSet::new(labels.iter());
         let outcome = self.rules.apply(&mut set).then(|| Labels::new(set.into_pairs()));
         // A stream without labels cannot be sent.
@@ -115,7 +121,7 @@ impl Component for Relabel {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let now = Now::new(arguments);
         let rules = Value::from(Capsule::new(Arc::new(now.rules.clone())));
-        let receiver = Arc::new(Receiver { now: Current::new(now), figures: Figures::default() });
+        let receiver = Arc::new(Receiver { now: Current::new(now), metrics: RelabelMetrics::default() });
         context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
         context.exports.set("rules", rules);
         Ok(Relabel { receiver, exports: context.exports })
@@ -135,19 +141,12 @@ impl Component for Relabel {
     }
 
     fn collect(&self, page: &mut Page) {
-        let figures = &self.receiver.figures;
-        let mut counter =
-            |name: &str, help, value: &AtomicU64| page.counter(name, help, &[], value.load(Relaxed));
-        counter(
-            "loki_relabel_entries_processed",
-            "Total number of log entries processed.",
-            &figures.processed,
-        );
-        counter("loki_relabel_entries_written", "Total number of log entries forwarded.", &figures.written);
-        counter("loki_relabel_cache_hits", "Total number of cache hits.", &figures.hits);
-        counter("loki_relabel_cache_misses", "Total number of cache misses.", &figures.misses);
+        self.receiver.metrics.collect(page);
         let size = self.receiver.now.get().known.lock().unwrap_or_else(PoisonError::into_inner).len();
-        page.gauge("loki_relabel_cache_size", "Total size of relabel cache.", &[], size as f64);
+        write_metrics! { page,
+            /// Total size of relabel cache.
+            gauge("loki_relabel_cache_size") = size,
+        }
     }
 }
 
@@ -155,12 +154,12 @@ impl Component for Relabel {
 impl Consumer<LogBatch> for Receiver {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
         let now = self.now.get();
-        let (kept, _) = now.relabel(batch, &self.figures);
+        let (kept, _) = now.relabel(batch, &self.metrics);
         if !kept.is_empty() {
             now.next.hand_on(&kept).await?;
         }
-        self.figures.processed.fetch_add(batch.len() as u64, Relaxed);
-        self.figures.written.fetch_add(kept.len() as u64, Relaxed);
+        self.metrics.processed.fetch_add(batch.len() as u64, Relaxed);
+        self.metrics.written.fetch_add(kept.len() as u64, Relaxed);
         Ok(())
     }
 
@@ -170,7 +169,7 @@ impl Consumer<LogBatch> for Receiver {
 
     fn unfinished(&self, batch: &LogBatch) -> Option<Unfinished> {
         let now = self.now.get();
-        let (kept, places) = now.relabel(batch, &Figures::default());
+        let (kept, places) = now.relabel(batch, &RelabelMetrics::default());
         let next = now.next.unfinished(&kept)?;
         let mut from = next.from;
         for (stream, place) in kept.streams.iter().zip(places) {
@@ -188,7 +187,7 @@ impl Consumer<LogBatch> for Receiver {
 
     fn remember(&self, earlier: &LogBatch) {
         let now = self.now.get();
-        now.next.remember(&now.relabel(earlier, &Figures::default()).0);
+        now.next.remember(&now.relabel(earlier, &RelabelMetrics::default()).0);
     }
 
     async fn durable(&self) {

@@ -23,7 +23,7 @@ use self::lines::Shape;
 use alloy_component::relabel::Rules;
 use alloy_component::{Component, Context, ExportType, Fanout, Health, LogsReceiver};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics};
 use alloy_tailing::legacy_entries;
 
 mod child;
@@ -127,12 +127,18 @@ struct Base {
     metrics: Arc<Metrics>,
 }
 
-#[derive(Default)]
-struct Metrics {
-    lines: AtomicU64,
-    without_message: AtomicU64,
-    restarts: AtomicU64,
-    cursor_errors: AtomicU64,
+metrics! {
+    #[derive(Default)]
+    struct Metrics {
+        /// Entries that were forwarded.
+        lines: AtomicU64 = counter("loki_source_journal_target_lines_total"),
+        /// Entries without a message.
+        without_message: AtomicU64 = counter("loki_source_journal_target_parsing_errors_total"),
+        /// How often journalctl was started again.
+        restarts: AtomicU64 = counter("loki_source_journal_restarts_total"),
+        /// Cursors that could not be saved or read.
+        cursor_errors: AtomicU64 = counter("loki_source_journal_cursor_errors_total"),
+    }
 }
 
 #[async_trait]
@@ -180,24 +186,7 @@ impl Component for SourceJournal {
     }
 
     fn collect(&self, page: &mut Page) {
-        let Metrics { lines, without_message, restarts, cursor_errors } = &*self.base.metrics;
-        let counters = [
-            ("loki_source_journal_target_lines_total", "Entries that were forwarded.", lines),
-            (
-                "loki_source_journal_target_parsing_errors_total",
-                "Entries without a message.",
-                without_message,
-            ),
-            ("loki_source_journal_restarts_total", "How often journalctl was started again.", restarts),
-            (
-                "loki_source_journal_cursor_errors_total",
-                "Cursors that could not be saved or read.",
-                cursor_errors,
-            ),
-        ];
-        for (name, help, value) in counters {
-            page.counter(name, help, &[], value.load(Relaxed));
-        }
+        self.base.metrics.collect(page);
     }
 }
 

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, ExportType, OtelConsumer, export};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_ottl::{Context, ErrorMode, Fault, Refused, Report};
 
 /// The argument `error_mode`.
@@ -136,7 +136,11 @@ impl<W: ComponentWork> Component for OttlProcessor<W> {
 
     fn collect(&self, page: &mut Page) {
         W::collect(|signal| self.stage.left_out(signal), page);
-        self.stage.collect(page);
+        self.stage.complaints.collect(page);
+        write_metrics! { page,
+            /// Items of messages that were given up because of an error and error_mode.
+            counter("alloy_otelcol_ottl_dropped_items_total") = self.stage.given_up,
+        }
     }
 }
 
@@ -150,11 +154,14 @@ struct Stage<W> {
     left_out: [AtomicU64; 3],
 }
 
-/// Counts and logs the errors of statements.
-pub struct Complaints {
-    id: Arc<str>,
-    by_statement: Mutex<HashMap<String, Complaint>>,
-    errors: AtomicU64,
+metrics! {
+    /// Counts and logs the errors of statements.
+    pub struct Complaints {
+        id: Arc<str>,
+        by_statement: Mutex<HashMap<String, Complaint>>,
+        /// Statements and conditions that failed on an item.
+        errors: AtomicU64 = counter("alloy_otelcol_ottl_errors_total"),
+    }
 }
 
 /// The errors of one statement.
@@ -182,8 +189,7 @@ impl Complaints {
 
     /// Writes the number of errors.
     pub fn collect(&self, page: &mut Page) {
-        let help = "Statements and conditions that failed on an item.";
-        page.counter("alloy_otelcol_ottl_errors_total", help, &[], self.errors.load(Ordering::Relaxed));
+        Collect::collect(self, page);
     }
 
     /// Notes an error. The same statement is logged once in a while.
@@ -236,17 +242,6 @@ impl<W: Work> Stage<W> {
     /// Returns the number of items of a signal that were left out.
     fn left_out(&self, signal: Signal) -> u64 {
         self.left_out[signal as usize].load(Ordering::Relaxed)
-    }
-
-    /// Writes the metrics that both processors have.
-    fn collect(&self, page: &mut Page) {
-        self.complaints.collect(page);
-        page.counter(
-            "alloy_otelcol_ottl_dropped_items_total",
-            "Items of messages that were given up because of an error and error_mode.",
-            &[],
-            self.given_up.load(Ordering::Relaxed),
-        );
     }
 }
 

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Histogram, OtlpBatch, Page};
+use alloy_formats::telemetry::{Collect, Histogram, OtlpBatch, Page, metrics, write_metrics};
 use alloy_otlp::{join_otlp, otlp_part};
 
 /// The arguments of `otelcol.processor.batch`.
@@ -74,14 +74,18 @@ pub struct ProcessorBatch {
     inboxes: Mutex<Option<[mpsc::Receiver<Waiting>; 3]>>,
 }
 
-struct Shared {
-    id: Arc<str>,
-    doors: [mpsc::Sender<Waiting>; 3],
-    output: Mutex<Output>,
-    /// The number of messages that were sent because of their size, and because of the timeout.
-    sent: [AtomicU64; 2],
-    /// The numbers of items in the messages.
-    sizes: Histogram,
+metrics! {
+    struct Shared {
+        id: Arc<str>,
+        doors: [mpsc::Sender<Waiting>; 3],
+        output: Mutex<Output>,
+        /// Messages sent, by what made them be sent.
+        sent_full: AtomicU64 = counter("otelcol_processor_batch_batch_size_trigger_send_total"),
+        /// Messages sent, by what made them be sent.
+        sent_late: AtomicU64 = counter("otelcol_processor_batch_timeout_trigger_send_total"),
+        /// Items in a message.
+        sizes: Histogram = histogram("otelcol_processor_batch_batch_send_size"),
+    }
 }
 
 /// The bounds of the histogram of items, as in the OpenTelemetry Collector.
@@ -109,7 +113,8 @@ impl Component for ProcessorBatch {
             id: context.id.clone(),
             doors: [metrics.0, logs.0, traces.0],
             output: Mutex::new(arguments.output),
-            sent: Default::default(),
+            sent_full: AtomicU64::new(0),
+            sent_late: AtomicU64::new(0),
             sizes: Histogram::new(SIZE_BOUNDS),
         });
         context.exports.set("input", Value::from(shared.clone() as OtelConsumer));
@@ -131,21 +136,11 @@ impl Component for ProcessorBatch {
     }
 
     fn collect(&self, page: &mut Page) {
-        for (name, sent) in [
-            ("otelcol_processor_batch_batch_size_trigger_send_total", &self.shared.sent[0]),
-            ("otelcol_processor_batch_timeout_trigger_send_total", &self.shared.sent[1]),
-        ] {
-            page.counter(
-                name,
-                "Messages sent, by what made them be sent.",
-                &[],
-                sent.load(Ordering::Relaxed),
-            );
+        self.shared.collect(page);
+        write_metrics! { page,
+            /// Groups of messages with the same headers: one, because receivers do not pass them on.
+            gauge("otelcol_processor_batch_metadata_cardinality") = 1.0,
         }
-        let help = "Items in a message.";
-        page.histogram("otelcol_processor_batch_batch_send_size", help, &[], &self.shared.sizes);
-        let help = "Groups of messages with the same headers: one, because receivers do not pass them on.";
-        page.gauge("otelcol_processor_batch_metadata_cardinality", help, &[], 1.0);
     }
 }
 
@@ -205,7 +200,8 @@ async fn fill(sizes: Sizes, shared: &Shared, mut inbox: mpsc::Receiver<Waiting>,
                 () = stop.cancelled(), if !inbox.is_closed() => inbox.close(),
             }
         };
-        shared.sent[usize::from(!is_full)].fetch_add(1, Ordering::Relaxed);
+        let sent = if is_full { &shared.sent_full } else { &shared.sent_late };
+        sent.fetch_add(1, Ordering::Relaxed);
         send(sizes, shared, all).await;
     }
 }

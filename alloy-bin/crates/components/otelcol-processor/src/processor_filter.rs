@@ -2,7 +2,7 @@
 
 use crate::ottl::{ComponentWork, OttlProcessor, Work, read_context, report};
 use alloy_config::Body;
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_ottl::{Conditions, Context, ErrorMode, Fault, Report, filter};
 
 /// The component `otelcol.processor.filter`.
@@ -60,12 +60,13 @@ impl ComponentWork for Filter {
     }
 
     fn collect(left_out: impl Fn(Signal) -> u64, page: &mut Page) {
-        for (signal, name) in [
-            (Signal::Traces, "otelcol_processor_filter_spans_filtered_total"),
-            (Signal::Metrics, "otelcol_processor_filter_datapoints_filtered_total"),
-            (Signal::Logs, "otelcol_processor_filter_logs_filtered_total"),
-        ] {
-            page.counter(name, "Items that a condition has left out.", &[], left_out(signal));
+        write_metrics! { page,
+            /// Items that a condition has left out.
+            counter("otelcol_processor_filter_spans_filtered_total") = left_out(Signal::Traces),
+            /// Items that a condition has left out.
+            counter("otelcol_processor_filter_datapoints_filtered_total") = left_out(Signal::Metrics),
+            /// Items that a condition has left out.
+            counter("otelcol_processor_filter_logs_filtered_total") = left_out(Signal::Logs),
         }
     }
 }

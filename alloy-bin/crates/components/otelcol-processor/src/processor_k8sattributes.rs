@@ -15,7 +15,7 @@ use crate::output::{DebugMetrics, Output};
 use crate::pods::{Filter, Index, Objects, Plan, Rules, complete, describe_surroundings, identify};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics, write_metrics};
 use alloy_kube_client::{Access, Api};
 use alloy_otlp::{OtlpEditor, OtlpResource, edit_otlp};
 
@@ -67,14 +67,18 @@ pub struct ProcessorK8sattributes {
     health: Health,
 }
 
-struct Stage {
-    id: Arc<str>,
-    passes_through: bool,
-    index: Index,
-    output: Mutex<Output>,
-    objects: Awaited<Objects>,
-    found: AtomicU64,
-    missed: AtomicU64,
+metrics! {
+    struct Stage {
+        id: Arc<str>,
+        passes_through: bool,
+        index: Index,
+        output: Mutex<Output>,
+        objects: Awaited<Objects>,
+        /// Resources by whether their pod was found.
+        found: AtomicU64 = counter("otelcol_k8s_pod_association_total", status = "success"),
+        /// Resources by whether their pod was found.
+        missed: AtomicU64 = counter("otelcol_k8s_pod_association_total", status = "error"),
+    }
 }
 
 impl Stage {
@@ -123,14 +127,11 @@ impl Component for ProcessorK8sattributes {
     }
 
     fn collect(&self, page: &mut Page) {
-        let stage = &self.stage;
-        let help = "Resources by whether their pod was found.";
-        for (status, count) in [("success", &stage.found), ("error", &stage.missed)] {
-            let count = count.load(Ordering::Relaxed);
-            page.counter("otelcol_k8s_pod_association_total", help, &[("status", status)], count);
+        self.stage.collect(page);
+        write_metrics! { page,
+            /// Identifiers by which pods are found.
+            gauge("otelcol_otelsvc_k8s_pod_table_size") = self.stage.index.len(),
         }
-        let help = "Identifiers by which pods are found.";
-        page.gauge("otelcol_otelsvc_k8s_pod_table_size", help, &[], stage.index.len() as f64);
     }
 }
 

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
 use alloy_config::{Body, ByteSize, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
 
 /// The arguments of `otelcol.processor.memory_limiter`.
 pub struct Arguments {
@@ -87,15 +87,19 @@ pub struct ProcessorMemoryLimiter {
     health: Health,
 }
 
-struct Gate {
-    id: Arc<str>,
-    output: Mutex<Output>,
-    /// Bytes of memory that the agent used at the last check.
-    used: AtomicU64,
-    /// The soft limit in bytes, from which on data is refused.
-    soft: u64,
-    accepted: AtomicU64,
-    refused: AtomicU64,
+metrics! {
+    struct Gate {
+        id: Arc<str>,
+        output: Mutex<Output>,
+        /// Memory of the agent at the last look.
+        used: AtomicU64 = gauge("alloy_otelcol_memory_limiter_used_bytes"),
+        /// From here on data is refused.
+        soft: u64 = gauge("alloy_otelcol_memory_limiter_soft_limit_bytes"),
+        /// Items passed on.
+        accepted: AtomicU64 = counter("otelcol_processor_memory_limiter_accepted_items_total"),
+        /// Items refused for lack of memory.
+        refused: AtomicU64 = counter("otelcol_processor_memory_limiter_refused_items_total"),
+    }
 }
 
 impl Gate {
@@ -166,31 +170,7 @@ impl Component for ProcessorMemoryLimiter {
     }
 
     fn collect(&self, page: &mut Page) {
-        let gate = &self.gate;
-        for (name, help, value) in [
-            ("otelcol_processor_memory_limiter_accepted_items_total", "Items passed on.", &gate.accepted),
-            (
-                "otelcol_processor_memory_limiter_refused_items_total",
-                "Items refused for lack of memory.",
-                &gate.refused,
-            ),
-        ] {
-            page.counter(name, help, &[], value.load(Ordering::Relaxed));
-        }
-        let used = gate.used.load(Ordering::Relaxed) as f64;
-        page.gauge(
-            "alloy_otelcol_memory_limiter_used_bytes",
-            "Memory of the agent at the last look.",
-            &[],
-            used,
-        );
-        let soft = gate.soft as f64;
-        page.gauge(
-            "alloy_otelcol_memory_limiter_soft_limit_bytes",
-            "From here on data is refused.",
-            &[],
-            soft,
-        );
+        self.gate.collect(page);
     }
 }
 

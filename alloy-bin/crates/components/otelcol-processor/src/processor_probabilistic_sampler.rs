@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::processing::Process;
 use crate::sampling::{Randomness, Threshold, TraceState};
 use alloy_config::{Body, ConversionError, FromValue, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp::{AnyValue, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 
 /// The component `otelcol.processor.probabilistic_sampler`.
@@ -127,14 +127,11 @@ impl Process for ProcessorProbabilisticSampler {
         let names = names.into_iter().chain([self.from_attribute.as_str()]);
         for (policy, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
             for (signal, items) in ["logs", "traces"].into_iter().enumerate() {
-                for (result, sampled) in ["false", "true"].into_iter().enumerate() {
-                    let count = self.counts.0[signal][policy][result].load(Ordering::Relaxed);
-                    page.counter(
-                        &format!("otelcol_processor_probabilistic_sampler_count_{items}_sampled_total"),
-                        "Decisions, by what they were based on.",
-                        &[("policy", name), ("sampled", sampled)],
-                        count,
-                    );
+                let metric = format!("otelcol_processor_probabilistic_sampler_count_{items}_sampled_total");
+                write_metrics! { page,
+                    /// Decisions, by what they were based on.
+                    counter(&metric, policy = name, sampled = ["false", "true"]) =
+                        self.counts.0[signal][policy],
                 }
             }
         }

@@ -15,7 +15,7 @@ use crate::detection::{Detected, Docker, RETRY, System, environment};
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page};
+use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp::{OtlpEditor, OtlpResource, edit_otlp};
 
 /// The arguments of `otelcol.processor.resourcedetection`.
@@ -179,8 +179,10 @@ impl Component for ProcessorResourcedetection {
 
     fn collect(&self, page: &mut Page) {
         let detected = self.stage.detected.known().map_or(0, |detected| detected.len());
-        let help = "Attributes that were detected.";
-        page.gauge("otelcol_resourcedetection_attributes_detected", help, &[], detected as f64);
+        write_metrics! { page,
+            /// Attributes that were detected.
+            gauge("otelcol_resourcedetection_attributes_detected") = detected,
+        }
     }
 }
 

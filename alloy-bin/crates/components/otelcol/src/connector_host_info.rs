@@ -13,7 +13,7 @@ use crate::spanmetrics::INSTANCE;
 use crate::summaries::Instance;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp::{
     AnyValue, MetricKind, NewMetric, NewPoint, NewResource, NewScope, NewValue, Scalar,
     for_each_otlp_resource, new_otlp_metrics,
@@ -52,10 +52,13 @@ pub struct ConnectorHostInfo {
     hosts: Arc<Hosts>,
 }
 
-struct Hosts {
-    now: Mutex<(Vec<String>, Output)>,
-    seen: Mutex<HashSet<String>>,
-    left_out: AtomicU64,
+metrics! {
+    struct Hosts {
+        now: Mutex<(Vec<String>, Output)>,
+        seen: Mutex<HashSet<String>>,
+        /// Hosts that were left out because there were too many.
+        left_out: AtomicU64 = counter("alloy_otelcol_connector_host_info_left_out_hosts_total"),
+    }
 }
 
 #[async_trait]
@@ -87,9 +90,7 @@ impl Component for ConnectorHostInfo {
     }
 
     fn collect(&self, page: &mut Page) {
-        let help = "Hosts that were left out because there were too many.";
-        let left_out = self.hosts.left_out.load(Ordering::Relaxed);
-        page.counter("alloy_otelcol_connector_host_info_left_out_hosts_total", help, &[], left_out);
+        self.hosts.collect(page);
     }
 }
 

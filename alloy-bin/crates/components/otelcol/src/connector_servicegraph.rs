@@ -14,7 +14,7 @@ use crate::summaries::{Instance, Summaries};
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
 use alloy_traces::{Moving, Owner, Shared, TraceId};
 
 /// The arguments of `otelcol.connector.servicegraph`.
@@ -139,19 +139,15 @@ impl Component for ConnectorServicegraph {
     }
 
     fn collect(&self, page: &mut Page) {
-        let (figures, waiting) = {
+        let (counts, waiting) = {
             let graph = self.observer.graph();
-            (graph.figures, graph.waiting())
+            (graph.counts, graph.waiting())
         };
-        for (name, help, value) in [
-            ("total_edges", "Requests that were found.", figures.edges),
-            ("expired_edges", "Requests without a span of the other side.", figures.expired),
-            ("dropped_spans", "Spans that were left out because too many requests waited.", figures.dropped),
-        ] {
-            page.counter(&format!("otelcol_connector_servicegraph_{name}_total"), help, &[], value);
+        counts.collect(page);
+        write_metrics! { page,
+            /// Requests that wait for a span of the other side.
+            gauge("alloy_otelcol_connector_servicegraph_waiting_edges") = waiting,
         }
-        let help = "Requests that wait for a span of the other side.";
-        page.gauge("alloy_otelcol_connector_servicegraph_waiting_edges", help, &[], waiting as f64);
         self.observer.summaries.collect(page);
         if let Some(shared) = &self.shared {
             shared.collect(page);

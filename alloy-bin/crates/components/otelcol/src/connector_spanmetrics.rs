@@ -12,7 +12,7 @@ use crate::summaries::{Instance, Summaries};
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
 use alloy_traces::{Owner, Shared};
 
 /// The arguments of `otelcol.connector.spanmetrics`.
@@ -90,8 +90,10 @@ impl Component for ConnectorSpanmetrics {
     }
 
     fn collect(&self, page: &mut Page) {
-        let series = self.counter.totals().len();
-        page.gauge("alloy_otelcol_connector_spanmetrics_series", "Series in memory.", &[], series as f64);
+        write_metrics! { page,
+            /// Series in memory.
+            gauge("alloy_otelcol_connector_spanmetrics_series") = self.counter.totals().len(),
+        }
         self.summaries.collect(page);
         if let Some(shared) = &self.shared {
             shared.collect(page);

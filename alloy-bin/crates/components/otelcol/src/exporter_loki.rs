@@ -12,7 +12,7 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Fanout, LogsReceiver, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_otlp::{first_resource, otlp_to_loki};
 
 /// The arguments of `otelcol.exporter.loki`.
@@ -30,10 +30,14 @@ pub struct ExporterLoki {
     bridge: Arc<Bridge>,
 }
 
-struct Bridge {
-    next: Mutex<Fanout<LogBatch>>,
-    processed: AtomicU64,
-    failed: AtomicU64,
+metrics! {
+    struct Bridge {
+        next: Mutex<Fanout<LogBatch>>,
+        /// Log records that became lines.
+        processed: AtomicU64 = counter("otelcol_exporter_loki_entries_processed_total"),
+        /// Log records that can't be lines.
+        failed: AtomicU64 = counter("otelcol_exporter_loki_entries_failed_total"),
+    }
 }
 
 impl Bridge {
@@ -65,12 +69,12 @@ impl Component for ExporterLoki {
     }
 
     fn collect(&self, page: &mut Page) {
-        let [processed, failed] =
-            [&self.bridge.processed, &self.bridge.failed].map(|it| it.load(Ordering::Relaxed));
-        let mut counter = |name: &str, help, value| page.counter(name, help, &[], value);
-        counter("otelcol_exporter_loki_entries_total", "Log records that were read.", processed + failed);
-        counter("otelcol_exporter_loki_entries_processed_total", "Log records that became lines.", processed);
-        counter("otelcol_exporter_loki_entries_failed_total", "Log records that can't be lines.", failed);
+        self.bridge.collect(page);
+        let read = self.bridge.processed.load(Ordering::Relaxed) + self.bridge.failed.load(Ordering::Relaxed);
+        write_metrics! { page,
+            /// Log records that were read.
+            counter("otelcol_exporter_loki_entries_total") = read,
+        }
     }
 }
 

@@ -27,7 +27,9 @@ use alloy_component::{
     export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{OtlpBatch, Page, SampleBatch, Signal, shared_lane};
+use alloy_formats::telemetry::{
+    Collect, OtlpBatch, Page, SampleBatch, Signal, metrics, shared_lane, write_metrics,
+};
 use alloy_otlp::{Deltas, PrometheusOptions, Resource, Translated, Writer};
 
 /// The arguments of `otelcol.exporter.prometheus`.
@@ -127,13 +129,17 @@ impl Turn {
     }
 }
 
-struct Bridge {
-    now: Mutex<Now>,
-    gc_frequency: Mutex<Duration>,
-    turns: [tokio::sync::Mutex<Turn>; TURNS],
-    deltas: RwLock<Deltas>,
-    samples: AtomicU64,
-    dropped: AtomicU64,
+metrics! {
+    struct Bridge {
+        now: Mutex<Now>,
+        gc_frequency: Mutex<Duration>,
+        turns: [tokio::sync::Mutex<Turn>; TURNS],
+        deltas: RwLock<Deltas>,
+        /// Samples made of metrics and taken by the receivers.
+        samples: AtomicU64 = counter("alloy_otelcol_exporter_prometheus_samples_total"),
+        /// Data points that can't be said in Prometheus.
+        dropped: AtomicU64 = counter("alloy_otelcol_exporter_prometheus_dropped_points_total"),
+    }
 }
 
 impl Bridge {
@@ -289,22 +295,12 @@ impl Component for ExporterPrometheus {
     }
 
     fn collect(&self, page: &mut Page) {
-        let (samples, dropped) = (&self.bridge.samples, &self.bridge.dropped);
-        page.counter(
-            "alloy_otelcol_exporter_prometheus_samples_total",
-            "Samples made of metrics and taken by the receivers.",
-            &[],
-            samples.load(Ordering::Relaxed),
-        );
-        page.counter(
-            "alloy_otelcol_exporter_prometheus_dropped_points_total",
-            "Data points that can't be said in Prometheus.",
-            &[],
-            dropped.load(Ordering::Relaxed),
-        );
+        self.bridge.collect(page);
         let streams = self.bridge.deltas.read().unwrap_or_else(PoisonError::into_inner).len();
-        let help = "Streams of deltas that are added up.";
-        page.gauge("alloy_otelcol_exporter_prometheus_delta_streams", help, &[], streams as f64);
+        write_metrics! { page,
+            /// Streams of deltas that are added up.
+            gauge("alloy_otelcol_exporter_prometheus_delta_streams") = streams,
+        }
         if let Some(shared) = &self.shared {
             shared.collect(page);
         }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::otlp::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Page, SampleBatch, Signal};
+use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, metrics};
 use alloy_otlp::prometheus_to_otlp;
 
 /// The arguments of `otelcol.receiver.prometheus`.
@@ -28,10 +28,14 @@ pub struct ReceiverPrometheus {
     bridge: Arc<Bridge>,
 }
 
-struct Bridge {
-    output: Mutex<Output>,
-    points: AtomicU64,
-    dropped: AtomicU64,
+metrics! {
+    struct Bridge {
+        output: Mutex<Output>,
+        /// Data points that the consumers have taken.
+        points: AtomicU64 = counter("otelcol_receiver_accepted_metric_points_total", transport = "http"),
+        /// Samples that can't be said in OTLP.
+        dropped: AtomicU64 = counter("alloy_otelcol_receiver_prometheus_dropped_samples_total"),
+    }
 }
 
 impl Bridge {
@@ -63,12 +67,7 @@ impl Component for ReceiverPrometheus {
     }
 
     fn collect(&self, page: &mut Page) {
-        let [points, dropped] =
-            [&self.bridge.points, &self.bridge.dropped].map(|it| it.load(Ordering::Relaxed));
-        let help = "Data points that the consumers have taken.";
-        page.counter("otelcol_receiver_accepted_metric_points_total", help, &[("transport", "http")], points);
-        let help = "Samples that can't be said in OTLP.";
-        page.counter("alloy_otelcol_receiver_prometheus_dropped_samples_total", help, &[], dropped);
+        self.bridge.collect(page);
     }
 }
 

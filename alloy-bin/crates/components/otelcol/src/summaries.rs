@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::otlp::Output;
 use alloy_component::Context;
-use alloy_formats::telemetry::{OtlpBatch, Page};
+use alloy_formats::telemetry::{OtlpBatch, metrics};
 
 /// The largest number of messages that wait for consumers without room.
 const WAITING_MAX: usize = 10;
@@ -33,13 +33,16 @@ impl Instance {
     }
 }
 
-/// Messages with metrics that the consumers have not taken yet.
-#[derive(Default)]
-pub(crate) struct Summaries {
-    /// Held by the task that sends. Two of them would send the same message, and forget the next one.
-    turn: tokio::sync::Mutex<()>,
-    waiting: Mutex<VecDeque<OtlpBatch>>,
-    dropped: AtomicU64,
+metrics! {
+    /// Messages with metrics that the consumers have not taken yet.
+    #[derive(Default)]
+    pub(crate) struct Summaries {
+        /// Held by the task that sends. Two of them would send the same message, and forget the next one.
+        turn: tokio::sync::Mutex<()>,
+        waiting: Mutex<VecDeque<OtlpBatch>>,
+        /// Data points that were dropped because the consumers had no room for too long.
+        dropped: AtomicU64 = counter("alloy_otelcol_connector_dropped_points_total"),
+    }
 }
 
 impl Summaries {
@@ -64,12 +67,6 @@ impl Summaries {
             }
             self.waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         }
-    }
-
-    pub(crate) fn collect(&self, page: &mut Page) {
-        let help = "Data points that were dropped because the consumers had no room for too long.";
-        let dropped = self.dropped.load(Ordering::Relaxed);
-        page.counter("alloy_otelcol_connector_dropped_points_total", help, &[], dropped);
     }
 }
 

@@ -12,7 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work};
+use alloy_formats::telemetry::{
+    OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work, write_metrics,
+};
 use alloy_otlp::otlp_from_json;
 
 /// Interval at which spans are sent.
@@ -109,10 +111,12 @@ impl Component for Tracing {
     }
 
     fn collect(&self, page: &mut Page) {
-        let help = "Spans of the agent's own work.";
-        page.counter("alloy_tracing_spans_total", help, &[], self.spans.load(Ordering::Relaxed));
-        let help = "Spans of the agent's own work that nobody has taken.";
-        page.counter("alloy_tracing_dropped_spans_total", help, &[], self.dropped.load(Ordering::Relaxed));
+        write_metrics! { page,
+            /// Spans of the agent's own work.
+            counter("alloy_tracing_spans_total") = self.spans,
+            /// Spans of the agent's own work that nobody has taken.
+            counter("alloy_tracing_dropped_spans_total") = self.dropped,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, MetricsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Page, SampleBatch};
+use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -92,8 +92,10 @@ impl Component for Enrich {
     }
 
     fn collect(&self, page: &mut Page) {
-        let targets = self.0.now().enrichment.targets() as f64;
-        page.gauge("prometheus_target_cache_size", "Total size of targets cache.", &[], targets);
+        write_metrics! { page,
+            /// Total size of targets cache.
+            gauge("prometheus_target_cache_size") = self.0.now().enrichment.targets(),
+        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! `prometheus.relabel`: rewrites the labels of series, or drops series, and passes the rest on.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -12,7 +11,7 @@ use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, MetricsReceiver, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
-use alloy_formats::telemetry::{Labels, Page, SampleBatch};
+use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -110,24 +109,11 @@ impl Component for Relabel {
 
     fn collect(&self, page: &mut Page) {
         let now = self.receiver.now();
-        let figures = &now.relabeler.figures;
-        let mut counter =
-            |name: &str, help, value: &AtomicU64| page.counter(name, help, &[], value.load(Relaxed));
-        counter(
-            "prometheus_relabel_metrics_processed",
-            "Total number of metrics processed.",
-            &figures.processed,
-        );
-        counter("prometheus_relabel_metrics_written", "Total number of metrics written.", &figures.written);
-        counter("prometheus_relabel_cache_hits", "Total number of cache hits.", &figures.hits);
-        counter("prometheus_relabel_cache_misses", "Total number of cache misses.", &figures.misses);
-        counter(
-            "prometheus_relabel_cache_ttl_evictions_total",
-            "Series forgotten because they were not seen for cache_ttl.",
-            &figures.expired,
-        );
-        let size = now.relabeler.remembered() as f64;
-        page.gauge("prometheus_relabel_cache_size", "Total size of relabel cache.", &[], size);
+        now.relabeler.figures.collect(page);
+        write_metrics! { page,
+            /// Total size of relabel cache.
+            gauge("prometheus_relabel_cache_size") = now.relabeler.remembered(),
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use alloy_component::{
     export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
-use alloy_formats::telemetry::{Labels, Page, ProfileBatch};
+use alloy_formats::telemetry::{Collect, Labels, Page, ProfileBatch, metrics, write_metrics};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -36,11 +36,15 @@ pub struct Relabel {
     exports: Exports,
 }
 
-/// The receiver that the component exports. It stays the same when the arguments change.
-struct Receiver {
-    now: Current<Now>,
-    processed: AtomicU64,
-    written: AtomicU64,
+metrics! {
+    /// The receiver that the component exports. It stays the same when the arguments change.
+    struct Receiver {
+        now: Current<Now>,
+        /// Total number of profiles processed.
+        processed: AtomicU64 = counter("pyroscope_relabel_profiles_processed"),
+        /// Total number of profiles forwarded.
+        written: AtomicU64 = counter("pyroscope_relabel_profiles_written"),
+    }
 }
 
 struct Now {
@@ -91,18 +95,12 @@ impl Component for Relabel {
     }
 
     fn collect(&self, page: &mut Page) {
-        let processed = self.receiver.processed.load(Relaxed);
-        let written = self.receiver.written.load(Relaxed);
-        for (name, help, value) in [
-            ("pyroscope_relabel_profiles_processed", "Total number of profiles processed.", processed),
-            ("pyroscope_relabel_profiles_written", "Total number of profiles forwarded.", written),
-            (
-                "pyroscope_relabel_profiles_dropped",
-                "Total number of profiles dropped by relabeling rules.",
-                processed.saturating_sub(written),
-            ),
-        ] {
-            page.counter(name, help, &[], value);
+        self.receiver.collect(page);
+        let dropped =
+            self.receiver.processed.load(Relaxed).saturating_sub(self.receiver.written.load(Relaxed));
+        write_metrics! { page,
+            /// Total number of profiles dropped by relabeling rules.
+            counter("pyroscope_relabel_profiles_dropped") = dropped,
         }
     }
 }

@@ -34,7 +34,9 @@ use self::job::{Job, Jobs};
 use alloy_component::http_client::HttpClient;
 use alloy_component::ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
-use alloy_formats::telemetry::{Page, Profile, ProfileBatch, ProfileContent};
+use alloy_formats::telemetry::{
+    Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
+};
 use alloy_scraping::{Slots, now_ms};
 
 /// The `pyroscope.scrape` component.
@@ -62,12 +64,16 @@ struct Plan {
     generation: u64,
 }
 
-/// The parts that all targets use.
-struct Shared {
-    keeper: Keeper,
-    receivers: Mutex<Fanout<ProfileBatch>>,
-    forwarded: AtomicU64,
-    failures: AtomicU64,
+metrics! {
+    /// The parts that all targets use.
+    struct Shared {
+        keeper: Keeper,
+        receivers: Mutex<Fanout<ProfileBatch>>,
+        /// Profiles that the receivers have accepted.
+        forwarded: AtomicU64 = counter("pyroscope_forwarded_entries_total"),
+        /// Profiles that could not be fetched.
+        failures: AtomicU64 = counter("alloy_pyroscope_scrape_failures_total"),
+    }
 }
 
 /// A target that this member scrapes. Its tasks end when this is dropped.
@@ -196,14 +202,10 @@ impl Component for Scrape {
     }
 
     fn collect(&self, page: &mut Page) {
-        let running = self.running.load(Relaxed) as f64;
-        page.gauge("alloy_pyroscope_scrape_targets", "Targets that this component scrapes.", &[], running);
-        let Shared { forwarded, failures, .. } = &*self.shared;
-        for (name, help, value) in [
-            ("pyroscope_forwarded_entries_total", "Profiles that the receivers have accepted.", forwarded),
-            ("alloy_pyroscope_scrape_failures_total", "Profiles that could not be fetched.", failures),
-        ] {
-            page.counter(name, help, &[], value.load(Relaxed));
+        self.shared.collect(page);
+        write_metrics! { page,
+            /// Targets that this component scrapes.
+            gauge("alloy_pyroscope_scrape_targets") = self.running,
         }
     }
 }

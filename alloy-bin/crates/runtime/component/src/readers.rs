@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::positions::Saved;
 use crate::{ConsumeError, Context, Fanout, Health, finished};
-use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_formats::telemetry::{LogBatch, Page, write_metrics};
 use alloy_ownership::{Keeper, Sharing};
 
 /// The interval at which changed positions are saved. After a crash, at most the lines of this time are read again, with
@@ -87,14 +87,16 @@ impl Figures {
     /// Writes the metrics of a component that reads the logs of containers: the lines, those left out, the refusals and
     /// the containers, under these names.
     pub fn collect(&self, page: &mut Page, [lines, unreadable, refused, running]: [&str; 4]) {
-        for (name, help, value) in [
-            (lines, "Lines that were forwarded.", &self.lines),
-            (unreadable, "Lines without a time, left out.", &self.unreadable),
-            (refused, "How often a receiver had no room.", &self.refused),
-        ] {
-            page.counter(name, help, &[], value.load(Relaxed));
+        write_metrics! { page,
+            /// Lines that were forwarded.
+            counter(lines) = self.lines,
+            /// Lines without a time, left out.
+            counter(unreadable) = self.unreadable,
+            /// How often a receiver had no room.
+            counter(refused) = self.refused,
+            /// Containers whose logs are read here.
+            gauge(running) = self.running,
         }
-        page.gauge(running, "Containers whose logs are read here.", &[], self.running.load(Relaxed) as f64);
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) use self::index::Index;
 use super::logs::Logs;
 use super::sender::Sender;
 use alloy_component::ownership::{Backlog, BacklogStatus, Destination};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The interval of reports while a log has undelivered records, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
@@ -162,15 +162,18 @@ impl Order {
         }
         let all = logs.all();
         let held: usize = all.iter().map(|log| log.gate.held_records()).sum();
-        let help =
-            "Records that wait until another member or log has delivered older ones of the same series.";
-        page.gauge("alloy_wal_held_records", help, labels, held as f64);
         let adopted: u64 = all[1..].iter().map(|log| log.custody.state().lag_records).sum();
-        let help = "Undelivered records that this member has taken from members that have left.";
-        page.gauge("alloy_wal_adopted_records", help, labels, adopted as f64);
         let gone: u64 = self.gone.borrow().iter().map(|status| status.records).sum();
-        let help = "Undelivered records on the volumes of members that are gone.";
-        page.gauge("alloy_wal_gone_members_records", help, labels, gone as f64);
+        page.labelled(labels, |page| {
+            write_metrics! { page,
+                /// Records that wait until another member or log has delivered older ones of the same series.
+                gauge("alloy_wal_held_records") = held,
+                /// Undelivered records that this member has taken from members that have left.
+                gauge("alloy_wal_adopted_records") = adopted,
+                /// Undelivered records on the volumes of members that are gone.
+                gauge("alloy_wal_gone_members_records") = gone,
+            }
+        });
     }
 
     /// Describes the backlogs of members that are gone, for status pages.

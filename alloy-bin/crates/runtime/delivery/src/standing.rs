@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::answer::Obstacle;
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The current state of the endpoint's answers.
 #[derive(Debug, Default)]
@@ -91,13 +91,12 @@ impl Standing {
     pub(super) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
         let refused = self.0.borrow().refusal.as_ref().map(|(obstacle, _)| *obstacle);
         for (obstacle, name, _) in Obstacle::LASTING {
-            let labels: Vec<_> = labels.iter().copied().chain([("reason", name)]).collect();
-            page.gauge(
-                "alloy_endpoint_refuses",
-                "1: the endpoint refuses whatever it is sent, and the data waits in the log.",
-                &labels,
-                f64::from(u8::from(refused == Some(obstacle))),
-            );
+            page.labelled(labels, |page| {
+                write_metrics! { page,
+                    /// 1: the endpoint refuses whatever it is sent, and the data waits in the log.
+                    gauge("alloy_endpoint_refuses", reason = name) = refused == Some(obstacle),
+                }
+            });
         }
     }
 }

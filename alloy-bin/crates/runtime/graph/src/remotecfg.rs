@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Registration, export, storage};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Collect, Page, metrics, write_metrics};
 
 use self::api::{Answer, Api, Outcome};
 use self::arguments::Arguments;
@@ -45,18 +45,25 @@ const JITTER: f64 = 0.1;
 pub(super) struct RemoteConfiguration {
     context: Context,
     arguments: watch::Sender<Arc<Arguments>>,
-    figures: Figures,
+    metrics: RemoteMetrics,
 }
 
-#[derive(Default)]
-struct Figures {
-    attempts: AtomicU64,
-    failures: AtomicU64,
-    is_loaded: AtomicBool,
-    is_unchanged: AtomicBool,
-    answered_s: AtomicU64,
-    /// The hash of the text that runs.
-    hash: Mutex<String>,
+metrics! {
+    #[derive(Default)]
+    struct RemoteMetrics {
+        /// Attempts to load remote configuration.
+        attempts: AtomicU64 = counter("remotecfg_load_attempts_total"),
+        /// Remote configuration load failures.
+        failures: AtomicU64 = counter("remotecfg_load_failures_total"),
+        /// Remote config loaded successfully.
+        is_loaded: AtomicBool = gauge("remotecfg_last_load_successful"),
+        /// Remote config not modified since last fetch.
+        is_unchanged: AtomicBool = gauge("remotecfg_last_load_not_modified"),
+        /// Timestamp of the last successful answer of the server.
+        answered_s: AtomicU64 = gauge("remotecfg_last_load_success_timestamp_seconds"),
+        /// The hash of the text that runs.
+        hash: Mutex<String>,
+    }
 }
 
 /// The state of one server, as far as the agent knows it.
@@ -82,7 +89,7 @@ impl Component for RemoteConfiguration {
             context.exports.set(Offer::EXPORT, Offer::nothing().into());
         }
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(RemoteConfiguration { context, arguments, figures: Figures::default() })
+        Ok(RemoteConfiguration { context, arguments, metrics: RemoteMetrics::default() })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -99,24 +106,12 @@ impl Component for RemoteConfiguration {
     }
 
     fn collect(&self, page: &mut Page) {
-        let figures = &self.figures;
-        let truth = |truth: &AtomicBool| f64::from(u8::from(truth.load(Relaxed)));
-        let hash = figures.hash.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if !hash.is_empty() {
-            let help = "Hash of the currently active remote configuration.";
-            page.gauge("remotecfg_hash", help, &[("hash", &hash)], 1.0);
+        self.metrics.collect(page);
+        let hash = self.metrics.hash.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        write_metrics! { page,
+            /// Hash of the currently active remote configuration.
+            gauge("remotecfg_hash", hash = &*hash) = (!hash.is_empty()).then_some(1.0),
         }
-        let help = "Remote config loaded successfully.";
-        page.gauge("remotecfg_last_load_successful", help, &[], truth(&figures.is_loaded));
-        let help = "Remote config not modified since last fetch.";
-        page.gauge("remotecfg_last_load_not_modified", help, &[], truth(&figures.is_unchanged));
-        let help = "Attempts to load remote configuration.";
-        page.counter("remotecfg_load_attempts_total", help, &[], figures.attempts.load(Relaxed));
-        let help = "Remote configuration load failures.";
-        page.counter("remotecfg_load_failures_total", help, &[], figures.failures.load(Relaxed));
-        let help = "Timestamp of the last successful answer of the server.";
-        let answered_s = figures.answered_s.load(Relaxed) as f64;
-        page.gauge("remotecfg_last_load_success_timestamp_seconds", help, &[], answered_s);
     }
 }
 
@@ -145,12 +140,12 @@ impl RemoteConfiguration {
         let mut known = Known::default();
         let mut may_use_disk = true;
         loop {
-            self.figures.attempts.fetch_add(1, Relaxed);
+            self.metrics.attempts.fetch_add(1, Relaxed);
             let result = self.ask(api, &mut known).await;
             match &result {
                 Ok(()) => self.context.health.ok(),
                 Err(error) => {
-                    self.figures.failures.fetch_add(1, Relaxed);
+                    self.metrics.failures.fetch_add(1, Relaxed);
                     self.trouble(&format!("{error:#}"));
                 }
             }
@@ -170,14 +165,14 @@ impl RemoteConfiguration {
             known.is_registered = true;
         }
         let answer = api.configuration(&known.hash, &known.outcome).await?;
-        self.figures.answered_s.store(now().as_secs(), Relaxed);
-        self.figures.is_unchanged.store(matches!(answer, Answer::Unchanged), Relaxed);
+        self.metrics.answered_s.store(now().as_secs(), Relaxed);
+        self.metrics.is_unchanged.store(matches!(answer, Answer::Unchanged), Relaxed);
         if let Answer::Text { text, hash } = answer {
             known.hash = hash;
             if known.received.as_ref() != Some(&text) {
                 known.received = Some(text.clone());
                 let result = self.load(text.clone()).await;
-                self.figures.is_loaded.store(result.is_ok(), Relaxed);
+                self.metrics.is_loaded.store(result.is_ok(), Relaxed);
                 known.outcome = Outcome::of(&result);
                 if result.is_ok() {
                     tracing::info!(url = api.url(), "the configuration of the server is loaded");
@@ -198,7 +193,7 @@ impl RemoteConfiguration {
         };
         let result = Offer::make(&self.context.exports, text).await;
         if result.is_ok() {
-            *self.figures.hash.lock().unwrap_or_else(PoisonError::into_inner) = hash;
+            *self.metrics.hash.lock().unwrap_or_else(PoisonError::into_inner) = hash;
         }
         result
     }

@@ -8,20 +8,25 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 
-use alloy_formats::telemetry::{Collect, Histogram, Page};
+use alloy_formats::telemetry::{Collect, Histogram, Page, metrics, write_metrics};
 
 use super::running::Graph;
 
-/// The results of loading configurations.
-pub(super) struct Status {
-    last: Mutex<Last>,
-    failures: AtomicU64,
-    evaluating: AtomicUsize,
-    evaluations: Histogram,
-    /// The duration of evaluations that took longer than [`SLOW`].
-    slow: Mutex<Duration>,
-    /// The time between the change of a component and the evaluation of those that refer to it.
-    waits: Histogram,
+metrics! {
+    /// The results of loading configurations.
+    pub(super) struct Status {
+        last: Mutex<Last>,
+        /// Configuration load failures.
+        failures: AtomicU64 = counter("alloy_config_load_failures_total"),
+        /// Tracks if the controller is currently in the middle of a graph evaluation.
+        evaluating: AtomicUsize = gauge("alloy_component_controller_evaluating"),
+        /// Time spent performing component evaluation.
+        evaluations: Histogram = histogram("alloy_component_evaluation_seconds"),
+        /// Time spent in evaluations that took longer than a minute.
+        slow: Mutex<Duration> = counter("alloy_component_evaluation_slow_seconds"),
+        /// Time between the change of a component and the evaluation of those that refer to it.
+        waits: Histogram = histogram("alloy_component_dependencies_wait_seconds"),
+    }
 }
 
 /// The duration from which an evaluation is slow, as in Alloy.
@@ -120,38 +125,22 @@ impl Drop for Evaluating<'_> {
 
 impl Collect for Graph {
     fn collect(&self, page: &mut Page) {
-        let status = self.status();
-        {
-            let last = status.lock();
-            let help = "Hash of the currently active config file.";
-            let labels = [("sha256", last.hash.as_str()), ("cluster_name", self.cluster_name())];
-            page.gauge("alloy_config_hash", help, &labels, 1.0);
-            let help = "Config loaded successfully.";
-            page.gauge("alloy_config_last_load_successful", help, &[], f64::from(u8::from(last.is_success)));
-            let help = "Timestamp of the last successful configuration load.";
-            let seconds = last.success.as_secs_f64();
-            page.gauge("alloy_config_last_load_success_timestamp_seconds", help, &[], seconds);
-        }
-        let help = "Configuration load failures.";
-        page.counter("alloy_config_load_failures_total", help, &[], status.failures.load(Ordering::Relaxed));
-        let help = "Tracks if the controller is currently in the middle of a graph evaluation.";
-        let evaluating = status.evaluating.load(Ordering::Relaxed);
-        page.gauge("alloy_component_controller_evaluating", help, &[], evaluating as f64);
-        let help = "Time spent performing component evaluation.";
-        page.histogram("alloy_component_evaluation_seconds", help, &[], &status.evaluations);
-        let help = "Time spent in evaluations that took longer than a minute.";
-        let slow = status.slow.lock().expect("no code panics while holding it").as_secs_f64();
-        page.seconds("alloy_component_evaluation_slow_seconds", help, slow);
-        let help = "Time between the change of a component and the evaluation of those that refer to it.";
-        page.histogram("alloy_component_dependencies_wait_seconds", help, &[], &status.waits);
-
+        self.status().collect(page);
         let lives = self.lives();
         let trouble = lives.iter().filter(|live| live.context.health.trouble().is_some()).count();
-        for (state, count) in [("healthy", lives.len() - trouble), ("unhealthy", trouble)] {
-            let help = "Number of running components by health.";
-            let labels = [("health_type", state)];
-            page.gauge("alloy_component_controller_running_components", help, &labels, count as f64);
+        let last = self.status().lock();
+        write_metrics! { page,
+            /// Hash of the currently active config file.
+            gauge("alloy_config_hash", sha256 = &*last.hash, cluster_name = self.cluster_name()) = 1.0,
+            /// Config loaded successfully.
+            gauge("alloy_config_last_load_successful") = last.is_success,
+            /// Timestamp of the last successful configuration load.
+            gauge("alloy_config_last_load_success_timestamp_seconds") = last.success,
+            /// Number of running components by health.
+            gauge("alloy_component_controller_running_components", health_type = ["healthy", "unhealthy"]) =
+                [lives.len() - trouble, trouble],
         }
+        drop(last);
         lives.iter().for_each(|live| live.collect(page));
     }
 }

@@ -5,38 +5,40 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Collect, Page, metrics, write_metrics};
 
 use super::fetch::TooLarge;
 use super::page::PageError;
 
-/// The metrics of all targets of a component together.
-#[derive(Debug, Default)]
-pub struct ScrapeFigures {
-    /// Number of pages that were accepted.
-    pub scrapes: AtomicU64,
-    /// Number of scrapes without an accepted page.
-    pub failures: AtomicU64,
-    /// Number of accepted samples, without the agent's own.
-    pub samples: AtomicU64,
-    /// Number of samples that no receiver accepted, because its log was full.
-    pub refused_samples: AtomicU64,
-    /// Number of samples that were left out because their time is too far in the future.
-    pub ahead: AtomicU64,
-    /// Number of samples that were left out because their series already had one on the same page.
-    pub repeated: AtomicU64,
-    /// Number of slots that were taken late because their owner was gone.
-    pub caught_up: AtomicU64,
-    /// Number of slots that no owner took.
-    pub missed: AtomicU64,
-    /// Number of pages that were refused because of `sample_limit`.
-    pub over_sample_limit: AtomicU64,
-    /// Number of pages that were refused because of `body_size_limit`.
-    pub over_body_size_limit: AtomicU64,
-    /// The times between two scrapes of a target, by the configured interval.
-    intervals: Mutex<BTreeMap<Duration, Durations>>,
-    /// The times that the component has needed to take over new lists of targets.
-    syncs: Mutex<Durations>,
+metrics! {
+    /// The metrics of all targets of a component together.
+    #[derive(Debug, Default)]
+    pub struct ScrapeFigures {
+        /// Pages scraped.
+        pub scrapes: AtomicU64 = counter("alloy_scrape_pages_total"),
+        /// Scrapes that brought no page.
+        pub failures: AtomicU64 = counter("alloy_scrape_failures_total"),
+        /// Samples scraped.
+        pub samples: AtomicU64 = counter("alloy_scrape_samples_total"),
+        /// Samples that a receiver refused because its log was full.
+        pub refused_samples: AtomicU64 = counter("alloy_scrape_refused_samples_total"),
+        /// Samples left out because their timestamps are more than ten minutes ahead.
+        pub ahead: AtomicU64 = counter("prometheus_target_scrapes_sample_out_of_bounds_total"),
+        /// Samples left out because their series stand on a page more than once.
+        pub repeated: AtomicU64 = counter("prometheus_target_scrapes_sample_duplicate_timestamp_total"),
+        /// Slots taken late because their owner was gone.
+        pub caught_up: AtomicU64 = counter("alloy_scrape_slots_caught_up_total"),
+        /// Slots that nobody took.
+        pub missed: AtomicU64 = counter("alloy_scrape_slots_missed_total"),
+        /// Pages refused because of sample_limit.
+        pub over_sample_limit: AtomicU64 = counter("prometheus_target_scrapes_exceeded_sample_limit_total"),
+        /// Pages refused because of body_size_limit.
+        pub over_body_size_limit: AtomicU64 = counter("prometheus_target_scrapes_exceeded_body_size_limit_total"),
+        /// The times between two scrapes of a target, by the configured interval.
+        intervals: Mutex<BTreeMap<Duration, Durations>>,
+        /// The times that the component has needed to take over new lists of targets.
+        syncs: Mutex<Durations>,
+    }
 }
 
 /// The sum and the number of durations: a summary without quantiles.
@@ -81,72 +83,20 @@ impl ScrapeFigures {
 
     /// Writes the metrics. `job` is the name of the scrape job.
     pub fn collect(&self, page: &mut Page, job: &str) {
-        let figures = self;
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        page.counter("alloy_scrape_pages_total", "Pages scraped.", &[], count(&figures.scrapes));
-        page.counter(
-            "alloy_scrape_failures_total",
-            "Scrapes that brought no page.",
-            &[],
-            count(&figures.failures),
-        );
-        page.counter("alloy_scrape_samples_total", "Samples scraped.", &[], count(&figures.samples));
-        page.counter(
-            "alloy_scrape_refused_samples_total",
-            "Samples that a receiver refused because its log was full.",
-            &[],
-            count(&figures.refused_samples),
-        );
-        page.counter(
-            "prometheus_target_scrapes_sample_out_of_bounds_total",
-            "Samples left out because their timestamps are more than ten minutes ahead.",
-            &[],
-            count(&figures.ahead),
-        );
-        page.counter(
-            "prometheus_target_scrapes_sample_duplicate_timestamp_total",
-            "Samples left out because their series stand on a page more than once.",
-            &[],
-            count(&figures.repeated),
-        );
-        page.counter(
-            "alloy_scrape_slots_caught_up_total",
-            "Slots taken late because their owner was gone.",
-            &[],
-            count(&figures.caught_up),
-        );
-        page.counter(
-            "alloy_scrape_slots_missed_total",
-            "Slots that nobody took.",
-            &[],
-            count(&figures.missed),
-        );
-        page.counter(
-            "prometheus_target_scrapes_sample_out_of_order_total",
-            "Samples left out because they are older than others of their series: none, the endpoint decides.",
-            &[],
-            0,
-        );
-        page.counter(
-            "prometheus_target_scrapes_exceeded_sample_limit_total",
-            "Pages refused because of sample_limit.",
-            &[],
-            count(&figures.over_sample_limit),
-        );
-        page.counter(
-            "prometheus_target_scrapes_exceeded_body_size_limit_total",
-            "Pages refused because of body_size_limit.",
-            &[],
-            count(&figures.over_body_size_limit),
-        );
-        let intervals = figures.intervals.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        Collect::collect(self, page);
+        write_metrics! { page,
+            /// Samples left out because they are older than others of their series: none, the endpoint
+            /// decides.
+            counter("prometheus_target_scrapes_sample_out_of_order_total") = 0_u64,
+        }
+        let intervals = self.intervals.lock().unwrap_or_else(PoisonError::into_inner).clone();
         for (interval, durations) in intervals {
             let help = "Time between two scrapes of a target.";
             let labels = [("interval", &*as_go(interval))];
             durations.collect(page, "prometheus_target_interval_length_seconds", help, &labels);
         }
         let help = "Time to take over a new list of targets.";
-        let syncs = *figures.syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        let syncs = *self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
         syncs.collect(page, "prometheus_target_sync_length_seconds", help, &[("scrape_job", job)]);
     }
 }

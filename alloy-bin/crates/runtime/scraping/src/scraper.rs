@@ -24,7 +24,7 @@ use crate::{Before, Ended, Fetcher, Outcome, ScrapeFigures, Series, Settings, Sl
 use alloy_component::http_client::HttpClient;
 use alloy_component::ownership::{Fact, Shard, Sharing, Turn};
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
-use alloy_formats::telemetry::{Page, SampleBatch};
+use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 
 /// The targets of one component.
 pub struct Scraper {
@@ -189,18 +189,12 @@ impl Scraper {
 
     /// Writes the metrics.
     pub fn collect(&self, page: &mut Page) {
-        page.gauge(
-            "prometheus_scrape_targets_gauge",
-            "Targets that this component scrapes.",
-            &[],
-            self.running.load(Ordering::Relaxed) as f64,
-        );
-        page.counter(
-            "prometheus_scrape_targets_moved_total",
-            "Targets that have moved to another member of the cluster.",
-            &[],
-            self.moved.load(Ordering::Relaxed),
-        );
+        write_metrics! { page,
+            /// Targets that this component scrapes.
+            gauge("prometheus_scrape_targets_gauge") = self.running,
+            /// Targets that have moved to another member of the cluster.
+            counter("prometheus_scrape_targets_moved_total") = self.moved,
+        }
         self.figures.collect(page, &self.id);
     }
 

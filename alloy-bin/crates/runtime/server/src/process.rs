@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use alloy_formats::telemetry::{Collect, Page};
+use alloy_formats::telemetry::{Collect, Page, write_metrics};
 
 /// The collector. It reads `/proc/self` at each scrape; a system without this folder has no such metrics.
 pub struct ProcessMetrics;
@@ -12,46 +12,48 @@ impl Collect for ProcessMetrics {
         let Some(usage) = Usage::of(&fs::read_to_string("/proc/self/stat").unwrap_or_default()) else {
             return;
         };
-        let mut gauge = |name: &str, help: &'static str, value: f64| page.gauge(name, help, &[], value);
-        gauge("process_resident_memory_bytes", "Resident memory size in bytes.", usage.resident_bytes);
-        gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.", usage.virtual_bytes);
-        let boot = fs::read_to_string("/proc/stat").unwrap_or_default();
-        if let Some(boot) = number_behind(&boot, "btime ") {
-            let help = "Start time of the process since unix epoch in seconds.";
-            gauge("process_start_time_seconds", help, boot + usage.start_seconds);
-        }
-        if let Ok(open) = fs::read_dir("/proc/self/fd") {
-            // One of the descriptors is used for reading the folder.
-            gauge("process_open_fds", "Number of open file descriptors.", open.count() as f64 - 1.0);
-        }
+        let boot = number_behind(&fs::read_to_string("/proc/stat").unwrap_or_default(), "btime ");
+        // One of the descriptors is used for reading the folder.
+        let open = fs::read_dir("/proc/self/fd").ok().map(|open| open.count() as f64 - 1.0);
         let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
-        if let Some(most) = number_behind(&limits, "Max open files ") {
-            gauge("process_max_fds", "Maximum number of open file descriptors.", most);
+        write_metrics! { page,
+            /// Resident memory size in bytes.
+            gauge("process_resident_memory_bytes") = usage.resident_bytes,
+            /// Virtual memory size in bytes.
+            gauge("process_virtual_memory_bytes") = usage.virtual_bytes,
+            /// Start time of the process since unix epoch in seconds.
+            gauge("process_start_time_seconds") = boot.map(|boot| boot + usage.start_seconds),
+            /// Number of open file descriptors.
+            gauge("process_open_fds") = open,
+            /// Maximum number of open file descriptors.
+            gauge("process_max_fds") = number_behind(&limits, "Max open files "),
+            /// Total user and system CPU time spent in seconds.
+            counter("process_cpu_seconds_total") = usage.cpu_seconds,
         }
-        let help = "Total user and system CPU time spent in seconds.";
-        page.seconds("process_cpu_seconds_total", help, usage.cpu_seconds);
         resources(page, &usage, &fs::read_to_string("/proc/net/dev").unwrap_or_default());
     }
 }
 
 /// The metrics under Alloy's names, which Grafana's dashboards use, and the traffic of all interfaces.
 fn resources(page: &mut Page, usage: &Usage, interfaces: &str) {
-    let help = "Total user and system CPU time spent in seconds.";
-    page.seconds("alloy_resources_process_cpu_seconds_total", help, usage.cpu_seconds);
-    let help = "Resident memory size in bytes.";
-    page.gauge("alloy_resources_process_resident_memory_bytes", help, &[], usage.resident_bytes);
-    let help = "Virtual memory size in bytes.";
-    page.gauge("alloy_resources_process_virtual_memory_bytes", help, &[], usage.virtual_bytes);
     let (mut received, mut sent) = (0, 0);
     for (_, numbers) in interfaces.lines().filter_map(|line| line.split_once(':')) {
         let number = |at| numbers.split_whitespace().nth(at).and_then(|text| text.parse::<u64>().ok());
         received += number(0).unwrap_or_default();
         sent += number(8).unwrap_or_default();
     }
-    let help = "Bytes received on all interfaces that the agent sees.";
-    page.counter("alloy_resources_machine_rx_bytes_total", help, &[], received);
-    let help = "Bytes sent on all interfaces that the agent sees.";
-    page.counter("alloy_resources_machine_tx_bytes_total", help, &[], sent);
+    write_metrics! { page,
+        /// Total user and system CPU time spent in seconds.
+        counter("alloy_resources_process_cpu_seconds_total") = usage.cpu_seconds,
+        /// Resident memory size in bytes.
+        gauge("alloy_resources_process_resident_memory_bytes") = usage.resident_bytes,
+        /// Virtual memory size in bytes.
+        gauge("alloy_resources_process_virtual_memory_bytes") = usage.virtual_bytes,
+        /// Bytes received on all interfaces that the agent sees.
+        counter("alloy_resources_machine_rx_bytes_total") = received,
+        /// Bytes sent on all interfaces that the agent sees.
+        counter("alloy_resources_machine_tx_bytes_total") = sent,
+    }
 }
 
 #[derive(Debug, PartialEq)]

@@ -6,49 +6,48 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use alloy_component::files::path_to_text;
-use alloy_formats::telemetry::{Collect, Page};
+use alloy_formats::telemetry::{Collect, Page, metrics};
 
-/// The counters of one component. They have the names of Grafana Alloy where Alloy has the same
-/// metric.
-#[derive(Debug, Default)]
-pub struct Metrics {
-    /// `loki_source_file_files_active_total` (gauge): the files that are followed here.
-    pub files_active: AtomicU64,
-    /// `loki_source_file_read_errors_total`: the attempts to look at, open or read a file that
-    /// failed.
-    pub read_errors: AtomicU64,
-    /// `loki_source_file_rotations_total`: the files that were read to their end after another file
-    /// took their path.
-    pub rotations: AtomicU64,
-    /// `loki_source_file_truncations_total`: the files that became shorter or were written from the
-    /// beginning again under the same identity.
-    pub truncations: AtomicU64,
-    /// `loki_source_file_cut_lines_total`: the pieces that were cut off lines longer than the
-    /// limit.
-    pub cut_lines: AtomicU64,
-    /// `loki_source_file_refused_batches_total`: the answers of receivers that had no room; the
-    /// batch was offered again.
-    pub refused: AtomicU64,
-    /// `loki_source_file_files_waiting` (gauge): the files that are not read until their receivers
-    /// have room.
-    pub files_waiting: AtomicU64,
-    /// `loki_source_file_bookmark_errors_total`: the positions that could not be saved or read.
-    pub bookmark_errors: AtomicU64,
-    /// By path, with the number of tails.
-    files: Mutex<Files>,
+metrics! {
+    /// The counters of one component. They have the names of Grafana Alloy where Alloy has the same
+    /// metric.
+    #[derive(Debug, Default)]
+    pub struct Metrics {
+        /// Number of files that are followed.
+        pub files_active: AtomicU64 = gauge("loki_source_file_files_active_total"),
+        /// Looks, opens and reads that failed.
+        pub read_errors: AtomicU64 = counter("loki_source_file_read_errors_total"),
+        /// Files read to their end after a rotation.
+        pub rotations: AtomicU64 = counter("loki_source_file_rotations_total"),
+        /// Files that were truncated.
+        pub truncations: AtomicU64 = counter("loki_source_file_truncations_total"),
+        /// Pieces cut off lines that are too long.
+        pub cut_lines: AtomicU64 = counter("loki_source_file_cut_lines_total"),
+        /// Refusals of receivers without room.
+        pub refused: AtomicU64 = counter("loki_source_file_refused_batches_total"),
+        /// Number of files that are not read on until the receivers have room.
+        pub files_waiting: AtomicU64 = gauge("loki_source_file_files_waiting"),
+        /// Positions that could not be saved or read.
+        pub bookmark_errors: AtomicU64 = counter("loki_source_file_bookmark_errors_total"),
+        /// By path, with the number of tails.
+        files: Mutex<Files>,
+    }
+    and Self::collect_files
 }
 
 type Files = BTreeMap<Arc<Path>, (usize, Arc<FileMetrics>)>;
 
-/// The counters of one path, with the label `path`.
-#[derive(Debug, Default)]
-pub struct FileMetrics {
-    /// `loki_source_file_read_bytes_total`: the bytes that the receivers have accepted.
-    pub read_bytes: AtomicU64,
-    /// `loki_source_file_read_lines_total`: the lines that the receivers have accepted.
-    pub read_lines: AtomicU64,
-    /// `loki_source_file_file_bytes_total` (gauge): the size of the file.
-    pub file_bytes: AtomicU64,
+metrics! {
+    /// The counters of one path, with the label `path`.
+    #[derive(Debug, Default)]
+    pub struct FileMetrics {
+        /// Number of bytes read.
+        pub read_bytes: AtomicU64 = counter("loki_source_file_read_bytes_total"),
+        /// Number of lines read.
+        pub read_lines: AtomicU64 = counter("loki_source_file_read_lines_total"),
+        /// Number of bytes total.
+        pub file_bytes: AtomicU64 = gauge("loki_source_file_file_bytes_total"),
+    }
 }
 
 impl Metrics {
@@ -91,40 +90,10 @@ impl Metrics {
     }
 }
 
-impl Collect for Metrics {
-    fn collect(&self, page: &mut Page) {
-        let active = self.files_active.load(Relaxed) as f64;
-        page.gauge("loki_source_file_files_active_total", "Number of files that are followed.", &[], active);
-        let waiting = self.files_waiting.load(Relaxed) as f64;
-        let help = "Number of files that are not read on until the receivers have room.";
-        page.gauge("loki_source_file_files_waiting", help, &[], waiting);
-        let counters = [
-            ("loki_source_file_read_errors_total", "Looks, opens and reads that failed.", &self.read_errors),
-            (
-                "loki_source_file_rotations_total",
-                "Files read to their end after a rotation.",
-                &self.rotations,
-            ),
-            ("loki_source_file_truncations_total", "Files that were truncated.", &self.truncations),
-            ("loki_source_file_cut_lines_total", "Pieces cut off lines that are too long.", &self.cut_lines),
-            ("loki_source_file_refused_batches_total", "Refusals of receivers without room.", &self.refused),
-            (
-                "loki_source_file_bookmark_errors_total",
-                "Positions that could not be saved or read.",
-                &self.bookmark_errors,
-            ),
-        ];
-        for (name, help, value) in counters {
-            page.counter(name, help, &[], value.load(Relaxed));
-        }
+impl Metrics {
+    fn collect_files(&self, page: &mut Page) {
         for (path, file) in self.shared_files() {
-            let path = path_to_text(&path);
-            let labels = [("path", &*path)];
-            let (bytes, lines) = (file.read_bytes.load(Relaxed), file.read_lines.load(Relaxed));
-            page.counter("loki_source_file_read_bytes_total", "Number of bytes read.", &labels, bytes);
-            page.counter("loki_source_file_read_lines_total", "Number of lines read.", &labels, lines);
-            let size = file.file_bytes.load(Relaxed) as f64;
-            page.gauge("loki_source_file_file_bytes_total", "Number of bytes total.", &labels, size);
+            page.labelled(&[("path", &path_to_text(&path))], |page| file.collect(page));
         }
     }
 }

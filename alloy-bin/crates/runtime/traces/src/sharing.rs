@@ -21,7 +21,7 @@ use alloy_component::ownership::{
     Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
 };
 use alloy_component::{ConsumeError, Consumer, Context, OtelConsumer};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp::{check_otlp, group_otlp, otlp_part};
 
 /// The size above which the spans for a member are sent in several requests.
@@ -60,13 +60,19 @@ pub trait Owner: Consumer<OtlpBatch> {
     fn handle_failure(&self, _was_owner: WasOwner) {}
 }
 
-/// Counters since the start, in spans.
-#[derive(Debug, Default)]
-struct Figures {
-    sent: AtomicU64,
-    received: AtomicU64,
-    repeated: AtomicU64,
-    recognized: AtomicU64,
+metrics! {
+    /// Counters since the start, in spans.
+    #[derive(Debug, Default)]
+    struct SharingMetrics {
+        /// Spans that other members have taken, because they own the traces.
+        sent: AtomicU64 = counter("alloy_otelcol_shared_spans_sent_total"),
+        /// Spans that were taken from other members.
+        received: AtomicU64 = counter("alloy_otelcol_shared_spans_received_total"),
+        /// Spans that were offered again, because a member had no room or died.
+        repeated: AtomicU64 = counter("alloy_otelcol_shared_spans_repeated_total"),
+        /// Spans that were left out, because they had been taken before.
+        recognized: AtomicU64 = counter("alloy_otelcol_shared_spans_duplicate_total"),
+    }
 }
 
 /// Takes spans and passes them to the owners of their traces. Cheap to clone.
@@ -85,7 +91,7 @@ struct Here {
     /// Each request of another member holds this for reading while it is taken.
     receiving: RwLock<()>,
     repeats: Repeats,
-    figures: Figures,
+    metrics: SharingMetrics,
 }
 
 /// Returns the input of a component that needs whole traces. If the members share them, it leads to their owners.
@@ -106,7 +112,7 @@ impl Shared {
             is_closed: AtomicBool::new(false),
             receiving: RwLock::default(),
             repeats: Repeats::default(),
-            figures: Figures::default(),
+            metrics: SharingMetrics::default(),
         });
         let recipient = Arc::downgrade(&here);
         Shared { relay: ownership.relay(&id, recipient), here }
@@ -173,24 +179,7 @@ impl Shared {
 
     /// Writes the metrics.
     pub fn collect(&self, page: &mut Page) {
-        let figures = &self.here.figures;
-        for (name, help, value) in [
-            ("sent", "Spans that other members have taken, because they own the traces.", &figures.sent),
-            ("received", "Spans that were taken from other members.", &figures.received),
-            (
-                "repeated",
-                "Spans that were offered again, because a member had no room or died.",
-                &figures.repeated,
-            ),
-            (
-                "duplicate",
-                "Spans that were left out, because they had been taken before.",
-                &figures.recognized,
-            ),
-        ] {
-            let name = format!("alloy_otelcol_shared_spans_{name}_total");
-            page.counter(&name, help, &[], value.load(Ordering::Relaxed));
-        }
+        self.here.metrics.collect(page);
     }
 
     /// Offers a part to its owner. If it is not taken, it is returned with the reason.
@@ -202,7 +191,7 @@ impl Shared {
         let request = [&[SPANS][..], &part.body].concat();
         match self.relay.send(&member, &request).await {
             Ok(()) => {
-                self.here.figures.sent.fetch_add(part.items.into(), Ordering::Relaxed);
+                self.here.metrics.sent.fetch_add(part.items.into(), Ordering::Relaxed);
                 Ok(())
             }
             Err(error) => Err((part, Refusal::There(member, error))),
@@ -249,7 +238,7 @@ impl Consumer<OtlpBatch> for Shared {
                 match result.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
                     Ok(()) => is_partly_taken = true,
                     Err((part, reason)) => {
-                        self.here.figures.repeated.fetch_add(part.items.into(), Ordering::Relaxed);
+                        self.here.metrics.repeated.fetch_add(part.items.into(), Ordering::Relaxed);
                         rest.push(part);
                         refusal = refusal.or(reason.error(&self.here.id));
                     }
@@ -306,7 +295,7 @@ impl Here {
             self.owner.consume(&new).await?;
         }
         claim.taken();
-        self.figures.recognized.fetch_add((spans.items - new.items).into(), Ordering::Relaxed);
+        self.metrics.recognized.fetch_add((spans.items - new.items).into(), Ordering::Relaxed);
         Ok(())
     }
 }
@@ -323,7 +312,7 @@ impl Recipient for Here {
                 let spans =
                     check_otlp(Signal::Traces, content.slice(1..)).map_err(|error| error.to_string())?;
                 self.take(&spans).await.map_err(|error| error.to_string())?;
-                self.figures.received.fetch_add(spans.items.into(), Ordering::Relaxed);
+                self.metrics.received.fetch_add(spans.items.into(), Ordering::Relaxed);
                 Ok(())
             }
             Some(&MOVED) => self.owner.adopt(content.slice(1..)).await,

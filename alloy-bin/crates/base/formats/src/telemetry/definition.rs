@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{Histogram, Page};
 
 /// Defines a struct whose fields are metrics, and implements [`Collect`](super::Collect) for it. A
-/// field without `=` is no metric.
+/// field without `=` is no metric. `and FUNCTION` after the struct names a function that writes more.
 ///
 /// A label has one value, one value for each element of an array, or the keys of a map.
 ///
@@ -34,7 +34,7 @@ use super::{Histogram, Page};
 macro_rules! metrics {
     ($(#[$attribute:meta])* $visibility:vis struct $name:ident {
         $($(#[doc = $help:literal])* $access:vis $field:ident: $type:ty $(= $kind:ident $arguments:tt)?,)*
-    }) => {
+    } $(and $more:path)?) => {
         $(#[$attribute])*
         $visibility struct $name {
             $($(#[doc = $help])* $access $field: $type,)*
@@ -43,6 +43,7 @@ macro_rules! metrics {
         impl $crate::telemetry::Collect for $name {
             fn collect(&self, page: &mut $crate::telemetry::Page) {
                 $($crate::metrics!(@field page, self.$field, [$($help)*] $($kind $arguments)?);)*
+                $($more(self, page);)?
             }
         }
     };

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_component::Target;
 use alloy_component::{Component, Context, ExportType, Exports, Health, export, target_values};
 use alloy_config::Value;
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{Api, Object, Role, Sources, Tally, Wanted};
 
 /// The time during which changes are collected before they are processed together.
@@ -124,14 +124,16 @@ impl Component for Kubernetes {
     }
 
     fn collect(&self, page: &mut Page) {
-        let help = "Current number of discovered targets.";
-        page.gauge("prometheus_sd_discovered_targets", help, &[], self.targets.load(Relaxed) as f64);
+        write_metrics! { page,
+            /// Current number of discovered targets.
+            gauge("prometheus_sd_discovered_targets") = self.targets,
+        }
         let Some(sources) = self.lock().sources.clone() else { return };
         for (role, Tally { added, updated, deleted }) in sources.tallies() {
-            for (event, count) in [("add", added), ("update", updated), ("delete", deleted)] {
-                let help = "The number of Kubernetes events handled.";
-                let labels = [("role", role), ("event", event)];
-                page.counter("prometheus_sd_kubernetes_events_total", help, &labels, count.load(Relaxed));
+            write_metrics! { page,
+                /// The number of Kubernetes events handled.
+                counter("prometheus_sd_kubernetes_events_total", role = role, event = ["add", "update", "delete"]) =
+                    [added, updated, deleted],
             }
         }
     }

@@ -16,7 +16,7 @@ use alloy_component::ownership::{Shard, Sharing, Turn};
 use alloy_component::readers::{Event, Figures, Names, Reader, Readers};
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{Access, Api, Change, Selection, Watcher};
 
 mod lines;
@@ -100,9 +100,10 @@ impl Component for SourceKubernetesEvents {
     }
 
     fn collect(&self, page: &mut Page) {
-        let help = "Events that were forwarded.";
-        let lines = self.figures.lines.load(Relaxed);
-        page.counter("loki_source_kubernetes_events_lines_total", help, &[], lines);
+        write_metrics! { page,
+            /// Events that were forwarded.
+            counter("loki_source_kubernetes_events_lines_total") = self.figures.lines,
+        }
     }
 }
 

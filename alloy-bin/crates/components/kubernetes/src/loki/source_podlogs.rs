@@ -16,7 +16,7 @@ use crate::prometheus::operator::LabelSelector;
 use alloy_component::ownership::Sharing;
 use alloy_component::{Component, Context, ExportType, Health, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{
     Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
 };
@@ -115,8 +115,10 @@ impl Component for SourcePodlogs {
 
     fn collect(&self, page: &mut Page) {
         self.source.collect(page);
-        let help = "PodLogs resources that are selected.";
-        page.gauge("alloy_podlogs_resources", help, &[], self.selected.load(Relaxed) as f64);
+        write_metrics! { page,
+            /// PodLogs resources that are selected.
+            gauge("alloy_podlogs_resources") = self.selected,
+        }
     }
 }
 

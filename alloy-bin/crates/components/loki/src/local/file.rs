@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use alloy_component::files::FolderNotices;
 use alloy_component::{ExportType, Source, export, positive, text_value};
 use alloy_config::{Body, ConversionError, Decode, Value, decode_text};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The maximum size of a file in bytes.
 const FILE_BYTES_MAX: u64 = 8 << 20;
@@ -84,8 +84,10 @@ impl Source for File {
     }
 
     fn collect(&self, page: &mut Page, read_s: u64) {
-        let name = "local_file_timestamp_last_accessed_unix_seconds";
-        page.gauge(name, "Unix time of the last successful read.", &[], read_s as f64);
+        write_metrics! { page,
+            /// Unix time of the last successful read.
+            gauge("local_file_timestamp_last_accessed_unix_seconds") = read_s,
+        }
     }
 }
 

@@ -49,7 +49,7 @@ fn the_spans_of_both_sides_are_one_request() {
     graph.add(&span("shop", CALL));
     assert_eq!((graph.waiting(), graph.metrics(9).is_none()), (1, true));
     graph.add(&span("stock", ANSWER));
-    assert_eq!((graph.waiting(), graph.figures.edges), (0, 1));
+    assert_eq!((graph.waiting(), graph.counts.edges), (0, 1));
     let pair = "shop stock - true";
     assert_eq!(values(&graph, "traces_service_graph_request_total"), [format!("1 {pair}")]);
     assert_eq!(values(&graph, "traces_service_graph_request_failed_total"), [format!("1 {pair}")]);
@@ -82,7 +82,7 @@ fn services_that_send_no_spans_are_named_by_others() {
     graph.add(&span("back", &ANSWER.replace("0a0a", "0c0c")));
     std::thread::sleep(Duration::from_millis(2));
     graph.expire();
-    assert_eq!((graph.waiting(), graph.figures.expired), (0, 3));
+    assert_eq!((graph.waiting(), graph.counts.expired), (0, 3));
     let expected = ["1 shop bank virtual_node false server", "1 user front virtual_node true client"];
     assert_eq!(values(&graph, "traces_service_graph_request_total"), expected);
 }
@@ -92,7 +92,7 @@ fn requests_beyond_the_limit_are_counted() {
     let mut graph = graph("store { max_items = 1 }; exponential_histogram_max_size = 8");
     graph.add(&span("shop", CALL));
     graph.add(&span("shop", &CALL.replace("0a0a", "0c0c")));
-    assert_eq!((graph.waiting(), graph.figures.dropped), (1, 1));
+    assert_eq!((graph.waiting(), graph.counts.dropped), (1, 1));
     graph.add(&span("stock", ANSWER));
     assert_eq!(values(&graph, "traces_service_graph_request_client"), ["3 shop stock - true"]);
 }

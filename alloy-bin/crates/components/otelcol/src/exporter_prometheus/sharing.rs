@@ -21,7 +21,7 @@ use super::writers::{Ability, Status, Writers};
 use super::{Bridge, Share};
 use alloy_component::ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 use alloy_component::{ConsumeError, Consumer};
-use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp::{check_otlp, group_otlp_metrics};
 
 /// The first version of the cluster's protocol in which members share resources.
@@ -277,17 +277,13 @@ impl Shared {
 
     /// Writes the metrics of the component.
     pub(super) fn collect(&self, page: &mut Page) {
-        let name = "alloy_otelcol_exporter_prometheus_shared_points_total";
-        let help =
-            "Data points that went to the member that owns their resource, or came from another member.";
-        for (way, points) in [("sent", &self.sent), ("received", &self.received)] {
-            page.counter(name, help, &[("way", way)], points.load(Ordering::Relaxed));
-        }
-        let (owners, different) = self.with(|writers, _| (writers.owners().len(), writers.different()));
-        let help =
-            "Members that share the resources with this one, and members whose labels or endpoints differ.";
-        for (kind, members) in [("sharing", owners), ("different", different)] {
-            page.gauge("alloy_otelcol_exporter_prometheus_members", help, &[("kind", kind)], members as f64);
+        let members = self.with(|writers, _| [writers.owners().len(), writers.different()]);
+        write_metrics! { page,
+            /// Data points that went to the member that owns their resource, or came from another member.
+            counter("alloy_otelcol_exporter_prometheus_shared_points_total", way = ["sent", "received"]) =
+                [&self.sent, &self.received],
+            /// Members that share the resources with this one, and members whose labels or endpoints differ.
+            gauge("alloy_otelcol_exporter_prometheus_members", kind = ["sharing", "different"]) = members,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::message::message;
 use super::pipeline::Pipeline;
 use crate::otlp::Output;
 use alloy_component::{ConsumeError, Consumer, Unfinished};
-use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal};
+use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal, write_metrics};
 
 /// A `multiline` block: which lines belong to one entry.
 #[derive(Debug, Clone)]
@@ -156,12 +156,10 @@ impl Reader {
     /// Writes the number of entries that operators could not handle.
     pub(crate) fn collect(&self, page: &mut Page) {
         for (operator, failures) in self.settings.pipeline.failures() {
-            page.counter(
-                "alloy_otelcol_filelog_operator_failures_total",
-                "Entries that an operator could not handle.",
-                &[("operator", operator)],
-                failures,
-            );
+            write_metrics! { page,
+                /// Entries that an operator could not handle.
+                counter("alloy_otelcol_filelog_operator_failures_total", operator = operator) = failures,
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::ingest::Ingest;
-use alloy_formats::telemetry::{OtlpBatch, Page};
+use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp, join_otlp};
 use alloy_server::datagrams;
 
@@ -105,16 +105,12 @@ impl Packets {
     /// Writes the metrics.
     pub fn collect(&self, page: &mut Page) {
         let transport = if self.protocol == ThriftProtocol::Binary { "udp_binary" } else { "udp_compact" };
-        let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let lost = of(&self.refused) + datagrams::dropped(self.address);
-        for (outcome, count) in [("ok", of(&self.taken)), ("malformed", of(&self.malformed)), ("lost", lost)]
-        {
-            page.counter(
-                "alloy_otelcol_receiver_packets_total",
-                "Packets by what became of them.",
-                &[("transport", transport), ("outcome", outcome)],
-                count,
-            );
+        const OUTCOMES: [&str; 3] = ["ok", "malformed", "lost"];
+        let lost = AtomicU64::new(self.refused.load(Ordering::Relaxed) + datagrams::dropped(self.address));
+        write_metrics! { page,
+            /// Packets by what became of them.
+            counter("alloy_otelcol_receiver_packets_total", transport = transport, outcome = OUTCOMES) =
+                [&self.taken, &self.malformed, &lost],
         }
     }
 }

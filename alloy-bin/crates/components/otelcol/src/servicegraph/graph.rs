@@ -8,7 +8,7 @@ use crate::spanmetrics::{Histogram, Now, Owned, Series, Start, Table};
 use crate::summaries::Instance;
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
-use alloy_formats::telemetry::OtlpBatch;
+use alloy_formats::telemetry::{OtlpBatch, metrics};
 use alloy_otlp::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
     new_otlp_metrics,
@@ -29,23 +29,28 @@ pub(crate) struct Graph {
     failed: Table,
     of_servers: Table,
     of_clients: Table,
-    pub(crate) figures: Figures,
+    pub(crate) counts: GraphMetrics,
 }
 
-/// The numbers of requests that were found, that have expired, and of spans that were dropped.
-#[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Figures {
-    pub(crate) edges: u64,
-    pub(crate) expired: u64,
-    pub(crate) dropped: u64,
+metrics! {
+    /// The numbers of requests that were found, that have expired, and of spans that were dropped.
+    #[derive(Debug, Default, Clone, Copy)]
+    pub(crate) struct GraphMetrics {
+        /// Requests that were found.
+        pub(crate) edges: u64 = counter("otelcol_connector_servicegraph_total_edges_total"),
+        /// Requests without a span of the other side.
+        pub(crate) expired: u64 = counter("otelcol_connector_servicegraph_expired_edges_total"),
+        /// Spans that were left out because too many requests waited.
+        pub(crate) dropped: u64 = counter("otelcol_connector_servicegraph_dropped_spans_total"),
+    }
 }
 
 impl Graph {
     pub(crate) fn new(settings: Settings, instance: Instance, since_ns: u64) -> Self {
         let table = Table::default;
-        let (edges, figures) = (Edges::default(), Figures::default());
+        let (edges, counts) = (Edges::default(), GraphMetrics::default());
         let (totals, failed, of_servers, of_clients) = (table(), table(), table(), table());
-        Graph { settings, instance, since_ns, edges, totals, failed, of_servers, of_clients, figures }
+        Graph { settings, instance, since_ns, edges, totals, failed, of_servers, of_clients, counts }
     }
 
     /// Returns the number of requests that wait for their other side.
@@ -104,11 +109,11 @@ impl Graph {
     pub(super) fn settle(&mut self, outcome: Outcome, now: Instant) {
         match outcome {
             Outcome::Complete(edge) => {
-                self.figures.edges += 1;
+                self.counts.edges += 1;
                 self.count(&edge, now);
             }
             Outcome::Waiting => {}
-            Outcome::Dropped => self.figures.dropped += 1,
+            Outcome::Dropped => self.counts.dropped += 1,
         }
     }
 
@@ -117,7 +122,7 @@ impl Graph {
     pub(crate) fn expire(&mut self) {
         let now = Instant::now();
         while let Some(((_, id), mut edge)) = self.edges.expire(self.settings.edge_age_max, now) {
-            self.figures.expired += 1;
+            self.counts.expired += 1;
             if self.settings.peer_attributes.is_empty() {
                 continue;
             }

@@ -1,14 +1,13 @@
 //! `discovery.dns`: targets from DNS records, looked up as Prometheus does it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_scraping::discovery::dns::look;
-use alloy_scraping::discovery::{Discover, Figures, Looked};
+use alloy_scraping::discovery::{Discover, DiscoveryMetrics, Looked};
 
 pub use alloy_scraping::discovery::dns::Arguments;
 
@@ -29,10 +28,12 @@ impl Discover for Dns {
         look(arguments).await
     }
 
-    fn collect(&self, page: &mut Page, figures: &Figures) {
-        let help = "The number of DNS-SD lookups.";
-        page.counter("prometheus_sd_dns_lookups_total", help, &[], figures.looks.load(Relaxed));
-        let help = "The number of DNS-SD lookup failures.";
-        page.counter("prometheus_sd_dns_lookup_failures_total", help, &[], figures.failures.load(Relaxed));
+    fn collect(&self, page: &mut Page, metrics: &DiscoveryMetrics) {
+        write_metrics! { page,
+            /// The number of DNS-SD lookups.
+            counter("prometheus_sd_dns_lookups_total") = metrics.looks,
+            /// The number of DNS-SD lookup failures.
+            counter("prometheus_sd_dns_lookup_failures_total") = metrics.failures,
+        }
     }
 }

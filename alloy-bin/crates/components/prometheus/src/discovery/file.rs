@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -13,9 +12,9 @@ use async_trait::async_trait;
 use alloy_component::Target;
 use alloy_component::files::Pattern;
 use alloy_config::{Body, Decode};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_scraping::discovery::groups::{self, BYTES_MAX, Format};
-use alloy_scraping::discovery::{Discover, Figures, Looked, Outcome};
+use alloy_scraping::discovery::{Discover, DiscoveryMetrics, Looked, Outcome};
 
 /// The interval of the checks for changed files. Polling works on every file system.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -93,14 +92,17 @@ impl Discover for File {
         looked.unwrap_or_default()
     }
 
-    fn collect(&self, page: &mut Page, figures: &Figures) {
-        let help = "The number of File-SD read errors.";
-        page.counter("prometheus_sd_file_read_errors_total", help, &[], figures.failures.load(Relaxed));
+    fn collect(&self, page: &mut Page, metrics: &DiscoveryMetrics) {
+        write_metrics! { page,
+            /// The number of File-SD read errors.
+            counter("prometheus_sd_file_read_errors_total") = metrics.failures,
+        }
         for (path, version) in &lock(&self.seen).files {
-            let seconds = version.modified.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-            let help = "Timestamp (mtime) of files read by FileSD. Timestamp is set at read time.";
-            let labels = [("filename", &*path.to_string_lossy())];
-            page.gauge("prometheus_sd_file_mtime_seconds", help, &labels, seconds);
+            write_metrics! { page,
+                /// Timestamp (mtime) of files read by FileSD. Timestamp is set at read time.
+                gauge("prometheus_sd_file_mtime_seconds", filename = &*path.to_string_lossy()) =
+                    version.modified.duration_since(UNIX_EPOCH).unwrap_or_default(),
+            }
         }
     }
 }

@@ -1,14 +1,13 @@
 //! `discovery.http`: targets from a URL, read as the HTTP-based discovery of Prometheus does it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use async_trait::async_trait;
 
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_scraping::discovery::http::look;
-use alloy_scraping::discovery::{Discover, Figures, KeptClient, Looked};
+use alloy_scraping::discovery::{Discover, DiscoveryMetrics, KeptClient, Looked};
 
 pub use alloy_scraping::discovery::http::Arguments;
 
@@ -31,8 +30,10 @@ impl Discover for Http {
         look(&self.clients, arguments).await
     }
 
-    fn collect(&self, page: &mut Page, figures: &Figures) {
-        let help = "Number of HTTP service discovery refresh failures.";
-        page.counter("prometheus_sd_http_failures_total", help, &[], figures.failures.load(Relaxed));
+    fn collect(&self, page: &mut Page, metrics: &DiscoveryMetrics) {
+        write_metrics! { page,
+            /// Number of HTTP service discovery refresh failures.
+            counter("prometheus_sd_http_failures_total") = metrics.failures,
+        }
     }
 }

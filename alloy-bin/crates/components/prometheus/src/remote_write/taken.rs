@@ -5,13 +5,16 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use alloy_component::Lanes;
-use alloy_formats::telemetry::{Page, SampleBatch};
+use alloy_formats::telemetry::{Collect, Page, SampleBatch, metrics, write_metrics};
 
-/// The samples since the start, and the size of the last batch of each target.
-#[derive(Default)]
-pub(super) struct Taken {
-    samples: AtomicU64,
-    sizes: Mutex<Lanes<usize>>,
+metrics! {
+    /// The samples since the start, and the size of the last batch of each target.
+    #[derive(Default)]
+    pub(super) struct Taken {
+        /// Samples taken.
+        samples: AtomicU64 = counter("prometheus_remote_write_wal_samples_appended_total"),
+        sizes: Mutex<Lanes<usize>>,
+    }
 }
 
 impl Taken {
@@ -24,21 +27,13 @@ impl Taken {
     }
 
     pub(super) fn collect(&self, page: &mut Page, now: Instant) {
-        page.counter(
-            "prometheus_remote_write_wal_samples_appended_total",
-            "Samples taken.",
-            &[],
-            self.samples.load(Ordering::Relaxed),
-        );
+        Collect::collect(self, page);
         let mut sizes = self.sizes.lock().unwrap_or_else(PoisonError::into_inner);
         sizes.forget(now);
-        let series: usize = sizes.values().sum();
-        page.gauge(
-            "prometheus_remote_write_wal_storage_active_series",
-            "Samples in the last batches of all targets, which is the number of their series.",
-            &[],
-            series as f64,
-        );
+        write_metrics! { page,
+            /// Samples in the last batches of all targets, which is the number of their series.
+            gauge("prometheus_remote_write_wal_storage_active_series") = sizes.values().sum::<usize>(),
+        }
     }
 }
 

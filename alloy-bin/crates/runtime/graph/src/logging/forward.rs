@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Registration};
 use alloy_config::syntax::ast::Block;
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Page};
+use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Page, write_metrics};
 
 /// The interval at which the lines are sent.
 const PACE: Duration = Duration::from_millis(500);
@@ -134,7 +134,9 @@ impl Component for Forwarding {
     }
 
     fn collect(&self, page: &mut Page) {
-        let help = "Lines of the agent's own log that were not sent, because too many were waiting.";
-        page.counter("alloy_logging_dropped_lines_total", help, &[], waiting().dropped);
+        write_metrics! { page,
+            /// Lines of the agent's own log that were not sent, because too many were waiting.
+            counter("alloy_logging_dropped_lines_total") = waiting().dropped,
+        }
     }
 }

@@ -18,4 +18,4 @@ mod refreshed;
 
 pub use kept_client::KeptClient;
 pub use listing::Listing;
-pub use refreshed::{Discover, Figures, Looked, Outcome, Refreshed};
+pub use refreshed::{Discover, DiscoveryMetrics, Looked, Outcome, Refreshed};

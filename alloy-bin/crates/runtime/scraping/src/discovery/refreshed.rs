@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_component::Target;
 use alloy_component::{Component, Context, ExportType, Exports, Health, export, target_values};
 use alloy_config::{Decode, Value};
-use alloy_formats::telemetry::{Histogram, Page};
+use alloy_formats::telemetry::{Histogram, Page, write_metrics};
 
 /// A way to discover targets.
 ///
@@ -42,7 +42,7 @@ pub trait Discover: Default + Send + Sync + 'static {
     async fn look(&self, arguments: &Arc<Self::Arguments>) -> Looked;
 
     /// Writes the component's own metrics.
-    fn collect(&self, _page: &mut Page, _figures: &Figures) {}
+    fn collect(&self, _page: &mut Page, _metrics: &DiscoveryMetrics) {}
 }
 
 /// The results of a look by place: the name of a file, a URL, or a name to look up.
@@ -61,7 +61,7 @@ pub enum Outcome {
 
 /// The metrics that all ways of discovery have.
 #[derive(Debug)]
-pub struct Figures {
+pub struct DiscoveryMetrics {
     /// Number of places that were examined.
     pub looks: AtomicU64,
     /// Number of places that could not be read.
@@ -87,7 +87,7 @@ pub struct Refreshed<D: Discover> {
     health: Health,
     arguments: watch::Sender<Arc<D::Arguments>>,
     known: Mutex<BTreeMap<String, Known>>,
-    figures: Figures,
+    metrics: DiscoveryMetrics,
     discover: D,
 }
 
@@ -101,7 +101,7 @@ impl<D: Discover> Component for Refreshed<D> {
         let Context { id, exports, health, .. } = context;
         exports.set("targets", Value::array([]));
         health.discovering();
-        let figures = Figures {
+        let metrics = DiscoveryMetrics {
             looks: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             targets: AtomicUsize::new(0),
@@ -114,7 +114,7 @@ impl<D: Discover> Component for Refreshed<D> {
             health,
             arguments,
             known: Mutex::default(),
-            figures,
+            metrics,
             discover: D::default(),
         };
         let first = refreshed.discover.first_look(&refreshed.arguments.borrow());
@@ -133,7 +133,7 @@ impl<D: Discover> Component for Refreshed<D> {
                 () = stop.cancelled() => return,
                 looked = self.discover.look(&now) => self.handle_look(looked),
             }
-            self.figures.seconds.observe(started.elapsed());
+            self.metrics.seconds.observe(started.elapsed());
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = arguments.changed() => {}
@@ -148,16 +148,16 @@ impl<D: Discover> Component for Refreshed<D> {
     }
 
     fn collect(&self, page: &mut Page) {
-        let mechanism = [("mechanism", D::NAME.trim_start_matches("discovery."))];
-        let figures = &self.figures;
-        let failures = figures.failures.load(Relaxed);
-        let help = "Number of refresh failures for the given SD mechanism.";
-        page.counter("prometheus_sd_refresh_failures_total", help, &mechanism, failures);
-        let help = "The duration of a SD refresh cycle for the given mechanism.";
-        page.histogram("prometheus_sd_refresh_duration_seconds", help, &mechanism, &figures.seconds);
-        let help = "Current number of discovered targets.";
-        page.gauge("prometheus_sd_discovered_targets", help, &[], figures.targets.load(Relaxed) as f64);
-        self.discover.collect(page, figures);
+        let mechanism = D::NAME.trim_start_matches("discovery.");
+        write_metrics! { page,
+            /// Number of refresh failures for the given SD mechanism.
+            counter("prometheus_sd_refresh_failures_total", mechanism = mechanism) = self.metrics.failures,
+            /// The duration of a SD refresh cycle for the given mechanism.
+            histogram("prometheus_sd_refresh_duration_seconds", mechanism = mechanism) = self.metrics.seconds,
+            /// Current number of discovered targets.
+            gauge("prometheus_sd_discovered_targets") = self.metrics.targets,
+        }
+        self.discover.collect(page, &self.metrics);
     }
 }
 
@@ -170,7 +170,7 @@ impl<D: Discover> Refreshed<D> {
         let mut has_changed = known.len() != places;
         for (place, outcome) in looked {
             if !matches!(outcome, Outcome::Unchanged) {
-                self.figures.looks.fetch_add(1, Relaxed);
+                self.metrics.looks.fetch_add(1, Relaxed);
             }
             let before = known.entry(place.clone()).or_default();
             match outcome {
@@ -189,7 +189,7 @@ impl<D: Discover> Refreshed<D> {
                     }
                 }
                 Outcome::Failed(error) => {
-                    self.figures.failures.fetch_add(1, Relaxed);
+                    self.metrics.failures.fetch_add(1, Relaxed);
                     if before.trouble.as_ref() != Some(&error) {
                         tracing::error!(
                             component_id = &*self.id,
@@ -213,7 +213,7 @@ impl<D: Discover> Refreshed<D> {
         if has_changed {
             // No target is found in two places, because each target has a label with its origin.
             let targets: Vec<Value> = known.values().flat_map(|known| &known.targets).cloned().collect();
-            self.figures.targets.store(targets.len(), Relaxed);
+            self.metrics.targets.store(targets.len(), Relaxed);
             self.exports.set("targets", Value::array(targets));
         }
         if known.values().all(|known| known.has_answered) {

@@ -13,7 +13,7 @@ use super::arguments::Arguments;
 use super::monitor::Monitors;
 use super::state::State;
 use alloy_component::{Component, Context, Current, ExportType, Health};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::Api;
 use alloy_scraping::scraper::Scraper;
 
@@ -72,16 +72,11 @@ impl<M: Monitors> Component for Operator<M> {
 
     fn collect(&self, page: &mut Page) {
         self.scraper.collect(page);
-        let gauges = [
-            ("alloy_operator_monitors", "Monitors that are selected.", &self.monitors),
-            (
-                "alloy_operator_problems",
-                "Monitors and endpoints that cannot be scraped, and why not.",
-                &self.problems,
-            ),
-        ];
-        for (name, help, value) in gauges {
-            page.gauge(name, help, &[], value.load(Relaxed) as f64);
+        write_metrics! { page,
+            /// Monitors that are selected.
+            gauge("alloy_operator_monitors") = self.monitors,
+            /// Monitors and endpoints that cannot be scraped, and why not.
+            gauge("alloy_operator_problems") = self.problems,
         }
     }
 }
