@@ -20,8 +20,8 @@ use tokio::time::{MissedTickBehavior, interval_at};
 
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_delivery::{
-    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Retry, Sink, SinkArguments,
-    SinkComponent, WalBlock,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Retry, Sink, SinkArguments, SinkComponent,
+    WalBlock,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{

@@ -35,7 +35,7 @@ pub struct Readers<P> {
     sources: &'static str,
     sharing: Sharing,
     fanout: Fanout<LogBatch>,
-    figures: Arc<Figures>,
+    figures: Arc<ReaderMetrics>,
     running: HashMap<u64, Running>,
     tasks: JoinSet<(u64, Option<P>)>,
     events: mpsc::Receiver<(u64, Event<P>)>,
@@ -74,7 +74,7 @@ pub enum Event<P> {
 
 /// The metrics of the readers.
 #[derive(Debug, Default)]
-pub struct Figures {
+pub struct ReaderMetrics {
     /// The lines that were forwarded.
     pub lines: AtomicU64,
     /// The lines that were left out because they have no time.
@@ -83,7 +83,9 @@ pub struct Figures {
     running: AtomicU64,
 }
 
-impl Figures {
+pub use ReaderMetrics as Figures;
+
+impl ReaderMetrics {
     /// Writes the metrics of a component that reads the logs of containers: the lines, those left out, the refusals and
     /// the containers, under these names.
     pub fn collect(&self, page: &mut Page, [lines, unreadable, refused, running]: [&str; 4]) {
@@ -107,7 +109,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         sources: &'static str,
         sharing: Sharing,
         fanout: Fanout<LogBatch>,
-        figures: Arc<Figures>,
+        figures: Arc<ReaderMetrics>,
     ) -> Self {
         let (saved, error) = Saved::load(&context.storage);
         if let Some(error) = error {
@@ -280,7 +282,7 @@ pub struct Reader<P> {
     /// The receivers of the lines.
     pub fanout: Fanout<LogBatch>,
     /// The metrics, which all readers share.
-    pub figures: Arc<Figures>,
+    pub figures: Arc<ReaderMetrics>,
     /// The receiver of the events exists as long as the reader.
     pub events: mpsc::Sender<(u64, Event<P>)>,
     /// Cancelled when the reader has to stop.

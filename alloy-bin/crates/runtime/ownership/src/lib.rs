@@ -21,7 +21,7 @@
 //! | `cluster.rs` | the start of the cluster membership from the flags |
 //! | `keys.rs` | the keys that encrypt messages between members, from a file that may change |
 //! | `last_view.rs` | the members that this node saw last, saved for the next start |
-//! | `figures.rs` | the cluster's metrics |
+//! | `metrics.rs` | the cluster's metrics |
 //!
 //! Invariant: no other crate of the agent uses `alloy_cluster`.
 #![forbid(unsafe_code)]
@@ -30,7 +30,6 @@ mod backlogs;
 mod capability;
 mod cluster;
 mod facts;
-mod figures;
 mod flags;
 mod history;
 mod insight;
@@ -39,6 +38,7 @@ mod keys;
 mod last_view;
 mod leaving;
 mod log_shard;
+mod metrics;
 mod readiness;
 mod relay;
 mod service;

@@ -9,7 +9,7 @@
 //! | `schedule.rs` | the choice of the next slot, on a clock that may be set |
 //! | `slot_file.rs` | the last slot of each target, for a restart |
 //! | `fetch.rs` | one GET request with limits |
-//! | `figures.rs` | metrics |
+//! | `metrics.rs` | metrics |
 //! | `in_flight.rs` | memory for pages that are being received |
 //! | `inflate.rs` | gzip -> page, in one step |
 //! | `known_pages.rs` | the text of pages, which similar targets share |
@@ -32,10 +32,10 @@
 
 pub mod discovery;
 mod fetch;
-mod figures;
 mod in_flight;
 mod inflate;
 mod known_pages;
+mod metrics;
 mod own_series;
 mod page;
 mod policy;
@@ -55,7 +55,7 @@ mod target;
 mod target_labels;
 
 pub use fetch::{Compression, Fetcher, Limits};
-pub use figures::ScrapeFigures;
+pub use metrics::{ScrapeMetrics, ScrapeMetrics as ScrapeFigures};
 pub use page::PageError;
 pub use policy::{LabelPolicy, NamePolicy, Policy, TimestampPolicy};
 pub use schedule::now_ms;

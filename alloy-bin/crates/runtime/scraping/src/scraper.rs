@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use self::fallback::{Failures, Fallback};
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
-use crate::{Before, Ended, Fetcher, Outcome, ScrapeFigures, Series, Settings, SlotFile, Spec};
+use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::http_client::HttpClient;
 use alloy_component::ownership::{Fact, Shard, Sharing, Turn};
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
@@ -32,7 +32,7 @@ pub struct Scraper {
     sharing: Sharing,
     slots: Arc<SlotFile>,
     shard: Shard,
-    figures: Arc<ScrapeFigures>,
+    metrics: Arc<ScrapeMetrics>,
     plan: Arc<Mutex<Arc<Plan>>>,
     replanned: Notify,
     /// The last slots of targets that have stopped here. The state with which one comes back may be older.
@@ -101,7 +101,7 @@ impl Scraper {
             id: context.id.clone(),
             slots: open_slots(&context.storage)?,
             sharing,
-            figures: Arc::default(),
+            metrics: Arc::default(),
             plan,
             replanned: Notify::new(),
             last_slots: Mutex::default(),
@@ -127,7 +127,7 @@ impl Scraper {
         *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
         self.shard.set_keys(names);
         self.replanned.notify_one();
-        self.figures.sync(begin.elapsed());
+        self.metrics.sync(begin.elapsed());
     }
 
     /// Scrapes this member's share of the targets until `stop` is cancelled.
@@ -195,7 +195,7 @@ impl Scraper {
             /// Targets that have moved to another member of the cluster.
             counter("prometheus_scrape_targets_moved_total") = self.moved,
         }
-        self.figures.collect(page, &self.id);
+        self.metrics.collect(page, &self.id);
     }
 
     fn current(&self) -> Arc<Plan> {
@@ -224,7 +224,7 @@ impl Scraper {
         };
         let stop = CancellationToken::new();
         let keeper = (self.sharing == Sharing::Clustered).then(|| self.shard.keeper());
-        let shared = (way.fetcher.clone(), way.receivers.clone(), self.figures.clone(), keeper);
+        let shared = (way.fetcher.clone(), way.receivers.clone(), self.metrics.clone(), keeper);
         let done_ms = before.done_ms.or_else(|| self.last_life(key, &way.settings));
         let done_ms = done_ms.map(|done_ms| done_ms.max(self.last_slots().remove(&key).unwrap_or(done_ms)));
         if let (Some(slot_ms), Series::Handed(_)) = (done_ms, &before.series) {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::fetch::{Fetcher, Packed, TooLarge};
-use super::figures::ScrapeFigures;
+use super::metrics::ScrapeMetrics;
 use super::own_series::own_fingerprints;
 use super::page::{Counts, Reading};
 use super::recurrence::{Points, Recurrence};
@@ -123,7 +123,7 @@ pub struct Outcome {
 pub fn live(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
-    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>),
+    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeMetrics>),
     before: Before,
     taken: impl Fn(i64, Outcome) + Send + Sync,
     stop: CancellationToken,
@@ -141,7 +141,7 @@ pub fn live(
 pub(crate) fn live_with(
     spec: Arc<Spec>,
     settings: Arc<Settings>,
-    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeFigures>, Option<Keeper>),
+    shared: (Fetcher, Fanout<SampleBatch>, Arc<ScrapeMetrics>, Option<Keeper>),
     before: Before,
     taken: impl Fn(i64, Outcome, Option<ConsumeError>) + Send + Sync,
     stop: CancellationToken,
@@ -247,7 +247,7 @@ struct Life {
     settings: Arc<Settings>,
     fetcher: Fetcher,
     receivers: Fanout<SampleBatch>,
-    figures: Arc<ScrapeFigures>,
+    figures: Arc<ScrapeMetrics>,
     staleness: Staleness,
     recurrence: Recurrence,
     /// The settings with which the series of the last slot were read. Set only until the first slot
@@ -267,7 +267,7 @@ impl Life {
         settings: Arc<Settings>,
         fetcher: Fetcher,
         receivers: Fanout<SampleBatch>,
-        figures: Arc<ScrapeFigures>,
+        figures: Arc<ScrapeMetrics>,
     ) -> Self {
         let (staleness, recurrence, read_before) = (Staleness::default(), Recurrence::default(), None);
         let (failing, told) = (false, [false; 2]);

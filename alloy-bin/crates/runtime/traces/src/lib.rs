@@ -12,15 +12,15 @@
 //! | `sampler/hand_over.rs`, `sampler/replay.rs` | traces from and to other members; traces from the log |
 //! | `sampler/absent.rs` | traces that wait for a member that has failed |
 //! | `kept.rs` | the format in which the log knows decided traces |
-//! | `figures.rs` | limits, decisions and counters |
+//! | `metrics.rs` | limits, decisions and counters |
 //!
 //! Invariant: this crate knows no component and reads no configuration.
 #![forbid(unsafe_code)]
 
 mod attribute;
-mod figures;
 mod kept;
 mod limit;
+mod metrics;
 mod moving;
 mod policy;
 mod recent;
@@ -30,9 +30,10 @@ mod sharing;
 mod trace_id;
 
 pub use attribute::{Attribute, Wanted};
-pub use figures::{Figures, Limits, Outcome, PolicyFigures};
 pub use kept::{Kept, MARK_BYTES, Record, marks_of};
 pub use limit::{Composite, Limit, Part};
+pub use metrics::{Limits, Outcome, PolicyMetrics, SamplerMetrics};
+pub use metrics::{PolicyMetrics as PolicyFigures, SamplerMetrics as Figures};
 pub use moving::{Entry, Moving, State, read_moved};
 pub use policy::{Policy, Rule, Trace, trace_id_threshold};
 pub use sampler::{TailSampler, WasOwner};

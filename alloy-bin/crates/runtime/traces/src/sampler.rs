@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use self::absent::Absent;
 pub use self::absent::WasOwner;
-use crate::figures::{Figures, Limits, Outcome, PolicyFigures};
 use crate::kept::{Kept, Record};
+use crate::metrics::{Limits, Outcome, PolicyMetrics, SamplerMetrics};
 use crate::moving::State;
 use crate::policy::{Policy, Trace, any};
 use crate::recent::RecentIds;
@@ -28,7 +28,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub struct TailSampler {
     limits: Limits,
-    policies: Vec<(Policy, PolicyFigures)>,
+    policies: Vec<(Policy, PolicyMetrics)>,
     undecided: HashMap<TraceId, Undecided>,
     deadlines: BTreeSet<(Instant, TraceId)>,
     /// New spans do not bring a deadline forward to before this time.
@@ -46,7 +46,7 @@ pub struct TailSampler {
     /// The size of all traces in memory, and the part that is outgoing.
     bytes: usize,
     outgoing_bytes: usize,
-    figures: Figures,
+    figures: SamplerMetrics,
 }
 
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl TailSampler {
             marks: Vec::new(),
             bytes: 0,
             outgoing_bytes: 0,
-            figures: Figures::default(),
+            figures: SamplerMetrics::default(),
         }
     }
 
@@ -393,12 +393,12 @@ impl TailSampler {
     }
 
     /// Returns the counters.
-    pub fn figures(&self) -> &Figures {
+    pub fn figures(&self) -> &SamplerMetrics {
         &self.figures
     }
 
     /// Returns the counters of the policies, by name.
-    pub fn policy_figures(&self) -> impl Iterator<Item = (&str, &PolicyFigures)> {
+    pub fn policy_figures(&self) -> impl Iterator<Item = (&str, &PolicyMetrics)> {
         self.policies.iter().map(|(policy, figures)| (policy.name.as_str(), figures))
     }
 }
@@ -421,9 +421,9 @@ impl Undecided {
 }
 
 /// Policies that drop traces come first, as in the OpenTelemetry Collector.
-fn with_figures(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyFigures)> {
+fn with_figures(mut policies: Vec<Policy>) -> Vec<(Policy, PolicyMetrics)> {
     policies.sort_by_key(|policy| !policy.drops);
-    policies.into_iter().map(|policy| (policy, PolicyFigures::default())).collect()
+    policies.into_iter().map(|policy| (policy, PolicyMetrics::default())).collect()
 }
 
 mod absent;

@@ -17,7 +17,7 @@ use self::position::Position;
 use crate::engine::{Access, Engine};
 use alloy_component::http_client::HttpClientOptions;
 use alloy_component::ownership::Sharing;
-use alloy_component::readers::{Event, Figures, Names, Readers};
+use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
 use alloy_component::relabel::Rules;
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
@@ -72,7 +72,7 @@ impl Decode for Arguments {
 /// The component `loki.source.docker`.
 pub struct SourceDocker {
     context: Context,
-    figures: Arc<Figures>,
+    metrics: Arc<ReaderMetrics>,
     arguments: watch::Sender<Arc<Arguments>>,
 }
 
@@ -84,7 +84,7 @@ impl Component for SourceDocker {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(SourceDocker { context, figures: Arc::default(), arguments })
+        Ok(SourceDocker { context, metrics: Arc::default(), arguments })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -108,7 +108,7 @@ impl Component for SourceDocker {
             "loki_source_docker_refusals_total",
             "loki_source_docker_containers",
         ];
-        self.figures.collect(page, names);
+        self.metrics.collect(page, names);
     }
 }
 
@@ -133,11 +133,11 @@ struct Driver {
 
 impl Driver {
     fn new(component: &SourceDocker, arguments: Arc<Arguments>) -> Self {
-        let SourceDocker { context, figures, .. } = component;
+        let SourceDocker { context, metrics, .. } = component;
         let fanout = Fanout::new(arguments.forward_to.clone());
         let (sources, sharing) = ("container logs", Sharing::Alone);
         Driver {
-            readers: Readers::new(context, sources, sharing, fanout.clone(), figures.clone()),
+            readers: Readers::new(context, sources, sharing, fanout.clone(), metrics.clone()),
             component: context.id.clone(),
             engine: Arc::new(Engine::new(&arguments.access)),
             fanout,

@@ -18,7 +18,7 @@ use self::targets::{Container, containers};
 use super::reach::reach;
 use alloy_component::Target;
 use alloy_component::ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
-use alloy_component::readers::{Event, Figures, Names, Readers};
+use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
 use alloy_component::{Context, Fanout, LogsReceiver, finished};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
@@ -63,7 +63,7 @@ impl Decode for Arguments {
 /// The logs of a component's containers.
 pub(super) struct ContainerLogs {
     context: Context,
-    figures: Arc<Figures>,
+    metrics: Arc<ReaderMetrics>,
     arguments: watch::Sender<Arc<Arguments>>,
 }
 
@@ -72,7 +72,7 @@ impl ContainerLogs {
     pub(super) fn new(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         Api::shared(&arguments.access)?;
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(ContainerLogs { context, figures: Arc::default(), arguments })
+        Ok(ContainerLogs { context, metrics: Arc::default(), arguments })
     }
 
     /// Reads the logs until `stop`.
@@ -103,7 +103,7 @@ impl ContainerLogs {
             "loki_source_kubernetes_refusals_total",
             "loki_source_kubernetes_containers",
         ];
-        self.figures.collect(page, names);
+        self.metrics.collect(page, names);
     }
 }
 
@@ -126,11 +126,11 @@ struct Driver {
 
 impl Driver {
     fn new(component: &ContainerLogs, arguments: Arc<Arguments>, api: Arc<Api>) -> Self {
-        let ContainerLogs { context, figures, .. } = component;
+        let ContainerLogs { context, metrics, .. } = component;
         let (sources, sharing) = ("container logs", arguments.sharing);
         let fanout = Fanout::new(arguments.forward_to.clone());
         let mut shard = context.ownership.shard_of_logs(&context.id, sharing, &context.storage);
-        let mut readers = Readers::new(context, sources, sharing, fanout.clone(), figures.clone());
+        let mut readers = Readers::new(context, sources, sharing, fanout.clone(), metrics.clone());
         shard.restore(|| own_positions(&readers));
         readers.report_refusals_to(shard.shard().keeper());
         Driver {

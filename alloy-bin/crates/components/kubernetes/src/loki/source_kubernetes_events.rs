@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use self::lines::Shape;
 use super::reach::reach;
 use alloy_component::ownership::{Shard, Sharing, Turn};
-use alloy_component::readers::{Event, Figures, Names, Reader, Readers};
+use alloy_component::readers::{Event, Names, Reader, ReaderMetrics, Readers};
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::{Page, write_metrics};
@@ -67,7 +67,7 @@ impl Decode for Arguments {
 /// The component `loki.source.kubernetes_events`.
 pub struct SourceKubernetesEvents {
     context: Context,
-    figures: Arc<Figures>,
+    metrics: Arc<ReaderMetrics>,
     arguments: watch::Sender<Arc<Arguments>>,
 }
 
@@ -80,7 +80,7 @@ impl Component for SourceKubernetesEvents {
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         Api::shared(&arguments.access)?;
         let arguments = watch::Sender::new(Arc::new(arguments));
-        Ok(SourceKubernetesEvents { context, figures: Arc::default(), arguments })
+        Ok(SourceKubernetesEvents { context, metrics: Arc::default(), arguments })
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -102,7 +102,7 @@ impl Component for SourceKubernetesEvents {
     fn collect(&self, page: &mut Page) {
         write_metrics! { page,
             /// Events that were forwarded.
-            counter("loki_source_kubernetes_events_lines_total") = self.figures.lines,
+            counter("loki_source_kubernetes_events_lines_total") = self.metrics.lines,
         }
     }
 }
@@ -120,9 +120,9 @@ struct Driver {
 
 impl Driver {
     fn new(component: &SourceKubernetesEvents, arguments: Arc<Arguments>, api: Arc<Api>) -> Self {
-        let SourceKubernetesEvents { context, figures, .. } = component;
+        let SourceKubernetesEvents { context, metrics, .. } = component;
         let fanout = Fanout::new(arguments.forward_to.clone());
-        let mut readers = Readers::new(context, "namespaces", arguments.sharing, fanout, figures.clone());
+        let mut readers = Readers::new(context, "namespaces", arguments.sharing, fanout, metrics.clone());
         // Another member may read a namespace for days and then leave it to this one.
         readers.keep(arguments.namespaces.iter().cloned().chain([String::new()]).collect());
         let names = arguments.namespaces.iter().cloned();

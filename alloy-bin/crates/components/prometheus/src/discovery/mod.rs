@@ -9,4 +9,6 @@ pub mod process;
 pub mod relabel;
 
 // Released paths of items that another crate defines.
-pub use alloy_scraping::discovery::{Discover, DiscoveryMetrics as Figures, Listing, Looked, Outcome, Refreshed};
+pub use alloy_scraping::discovery::{
+    Discover, DiscoveryMetrics as Figures, Listing, Looked, Outcome, Refreshed,
+};

@@ -74,7 +74,7 @@ impl Consumer<SampleBatch> for Full {
 struct World {
     targets: Targets,
     recorder: Arc<Recorder>,
-    figures: Arc<ScrapeFigures>,
+    figures: Arc<ScrapeMetrics>,
     spec: Arc<Spec>,
     settings: Settings,
 }
@@ -369,7 +369,7 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
     let settings = Settings { interval, limits, ..World::new().await.settings };
     let fetcher = Fetcher::within(HttpClient::new(&settings.http), Budget::new(0));
     let settings = Arc::new(settings);
-    let (hanging, healthy) = (Arc::<ScrapeFigures>::default(), Arc::<ScrapeFigures>::default());
+    let (hanging, healthy) = (Arc::<ScrapeMetrics>::default(), Arc::<ScrapeMetrics>::default());
     let recorder = Arc::<Recorder>::default();
     let stop = CancellationToken::new();
     let lives: Vec<_> = (0..HANGING + HEALTHY)

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::TailSampler;
 use crate::TraceId;
-use crate::figures::Outcome;
+use crate::metrics::Outcome;
 use alloy_ottl::Report;
 
 /// The longest time for which such traces wait. Meanwhile the log releases no later record.

@@ -13,7 +13,7 @@ use super::page::PageError;
 metrics! {
     /// The metrics of all targets of a component together.
     #[derive(Debug, Default)]
-    pub struct ScrapeFigures {
+    pub struct ScrapeMetrics {
         /// Pages scraped.
         pub scrapes: AtomicU64 = counter("alloy_scrape_pages_total"),
         /// Scrapes that brought no page.
@@ -60,7 +60,7 @@ impl Durations {
     }
 }
 
-impl ScrapeFigures {
+impl ScrapeMetrics {
     /// Records the time between two scrapes of a target. `interval` is the configured one.
     pub fn interval(&self, interval: Duration, took: Duration) {
         let mut intervals = self.intervals.lock().unwrap_or_else(PoisonError::into_inner);
@@ -127,13 +127,13 @@ mod tests {
 
     #[test]
     fn the_metrics_of_grafanas_health_check_are_there() {
-        let figures = ScrapeFigures::default();
-        figures.interval(Duration::from_secs(60), Duration::from_secs(61));
-        figures.sync(Duration::from_millis(500));
-        figures.refused(&anyhow::Error::new(PageError::TooMany(3)).context("outer"));
-        figures.refused(&TooLarge(3).into());
+        let metrics = ScrapeMetrics::default();
+        metrics.interval(Duration::from_secs(60), Duration::from_secs(61));
+        metrics.sync(Duration::from_millis(500));
+        metrics.refused(&anyhow::Error::new(PageError::TooMany(3)).context("outer"));
+        metrics.refused(&TooLarge(3).into());
         let mut page = Page::default();
-        figures.collect(&mut page, "prometheus.scrape.a");
+        metrics.collect(&mut page, "prometheus.scrape.a");
         let text = page.render();
         for line in [
             "prometheus_target_interval_length_seconds_sum{interval=\"1m0s\"} 61",

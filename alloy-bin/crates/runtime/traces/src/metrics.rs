@@ -47,7 +47,7 @@ impl Outcome {
 
 /// Counters since the start.
 #[derive(Debug, Clone, Default)]
-pub struct Figures {
+pub struct SamplerMetrics {
     /// New traces.
     pub traces: u64,
     /// Decisions, by outcome.
@@ -68,7 +68,7 @@ pub struct Figures {
 
 /// The counters of a policy.
 #[derive(Debug, Clone, Default)]
-pub struct PolicyFigures {
+pub struct PolicyMetrics {
     /// Decisions, by outcome.
     pub decisions: [u64; 3],
     /// The time that the policy took.
