@@ -68,13 +68,14 @@ fn check_with(
 }
 
 fn points_of(body: &[u8]) -> Vec<(i64, u64)> {
-    let number = if is_remote_write_2(body) { SECOND_SERIES } else { FIRST_SERIES };
+    let number = series_field(body);
     let plain = decompress(body).expect("a whole block");
     let series =
         Fields::whole(&plain).map(|field| field.expect("whole")).filter(|field| field.number == number);
     let point = |series: &[u8]| {
-        let sample =
-            Fields::whole(series).map(|part| part.expect("whole")).find(|part| part.number == SAMPLES);
+        let sample = Fields::whole(series)
+            .map(|part| part.expect("whole"))
+            .find(|part| part.number == time_series::SAMPLES);
         let (mut time, mut value) = (0, 0);
         for (number, field) in Fields::of(sample.expect("a sample").content().expect("a message")).flatten() {
             match number {
