@@ -324,6 +324,8 @@ impl Driver {
         self.activate();
         *self.counters.lease.lock().expect("no code panics while holding it") = Some(self.swim.lease());
         self.send_packets().await;
+        // This comes first, so that no message goes to a link that is then closed.
+        self.publish_view();
         while let Some((to, payload)) = self.swim.poll_message() {
             self.push_frame(&to, Frame::State(payload));
         }
@@ -335,7 +337,6 @@ impl Driver {
             self.tell(event);
             self.report(solved);
         }
-        self.publish_view();
         *self.counters.swim.lock().expect("no code panics while holding it") = self.swim.stats();
         *self.counters.refused.lock().expect("no code panics while holding it") = self.swim.refused();
     }
@@ -357,20 +358,23 @@ impl Driver {
         let _full_or_closed = self.events.try_send(event);
     }
 
-    /// Publishes the view if it is new, and closes the links of members that are no longer in it.
+    /// Publishes the view if it is new, and closes the links of members that are no longer in it. After an interruption
+    /// it closes all outgoing links.
     fn publish_view(&mut self) {
         let view = self.swim.view().clone();
         if self.view.borrow().epoch() == view.epoch() {
             return;
         }
+        let before = self.view.borrow().clone();
+        // TCP doubles its pauses while a node is cut off. An old connection would stay silent for as long again.
+        let is_interrupted = view.interruptions > before.interruptions;
         self.outgoing.retain(|name, (queue, task)| {
-            let stays = view.address(name) == Some(queue.address);
+            let stays = view.address(name) == Some(queue.address) && !is_interrupted;
             if !stays {
                 task.abort();
             }
             stays
         });
-        let before = self.view.borrow().clone();
         self.peers.retain(|name, (_, task)| {
             // A link that a peer opened before it became a member stays open. The link of a member
             // that has left is closed.
