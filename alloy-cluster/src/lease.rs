@@ -3,6 +3,10 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+/// The time after an interruption in which a node learns who is alive. It may have declared living members down, and
+/// they object within two round trips. In tests with real nodes this takes at most 120 ms.
+pub(crate) const VIEW_RECOVERY: Duration = Duration::from_millis(500);
+
 /// The evidence that the other members have not replaced this node. The membership protocol renews the lease several
 /// times per watch interval, so it expires during a stall, before any task of the process runs again.
 ///

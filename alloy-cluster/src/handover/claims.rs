@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use super::entry::{Held, Role, Source};
 use super::machine::{Handover, REMIND_INTERVAL, TICK};
-use super::types::{Event, Origin, Trust, Version};
+use super::types::{Event, Origin, Version};
 use super::wire::{Answer, AnswerKind, Copy};
 use crate::{Key, NodeName, Phase};
 
@@ -50,7 +50,8 @@ impl Handover {
         let (owner, successor) = self.placed(key);
         let phase = self.phase();
         let is_last = owner.is_none() && self.is_last();
-        let (is_waiting, is_deleted) = (self.restart.is_waiting(), self.eligibility.deleted.contains(&key));
+        let is_on_hold = self.is_on_hold();
+        let is_deleted = self.eligibility.deleted.contains(&key);
         let me = self.me.clone();
         let entry = self.entry(now, key);
         let keeper_before = entry.keeper(&me).cloned();
@@ -81,7 +82,7 @@ impl Handover {
                 self.set_role(now, key, Role::Idle);
                 self.answer_early_claim(key);
             }
-            Role::Idle if is_mine && !is_waiting => self.begin(now, key, owner_before, successor_before),
+            Role::Idle if is_mine && !is_on_hold => self.begin(now, key, owner_before, successor_before),
             Role::Idle => {
                 self.answer_early_claim(key);
                 if owner != owner_before {
@@ -128,7 +129,7 @@ impl Handover {
         let lives = |name: &NodeName| self.view.member(name).is_some();
         let (waiting, asked) = match (owner, successor) {
             (Some(owner), _) if owner != self.me && lives(&owner) => (vec![owner], Asked::OwnerBefore),
-            (Some(owner), Some(successor)) if owner != self.me && self.options.trust == Trust::Copy => {
+            (Some(owner), Some(successor)) if owner != self.me && self.trusts_copies(now) => {
                 if successor == self.me {
                     return self.start(now, key, Knowledge::Uncertain);
                 }
@@ -273,7 +274,7 @@ impl Handover {
         self.set_role(now, key, Role::Idle);
         if wanted && is_active && owner.as_ref() == Some(&me) {
             // A key that has to wait for other members is claimed when the wait ends.
-            return match was_in_doubt || self.restart.is_waiting() {
+            return match was_in_doubt || self.is_on_hold() {
                 true => self.place(now, key),
                 false => self.start(now, key, Knowledge::Certain),
             };
@@ -330,6 +331,7 @@ impl Handover {
     /// whichever node this one expected to act on the key.
     pub(super) fn handle_acting(&mut self, now: Instant, from: &NodeName, key: Key) {
         self.loan_returned(now, from, key);
+        let is_on_hold = self.is_on_hold();
         let is_active = self.phase() == Phase::Active;
         let me = self.me.clone();
         let Some(entry) = self.entries.get_mut(&key) else { return };
@@ -337,7 +339,7 @@ impl Handover {
             return;
         }
         match &mut entry.role {
-            Role::Idle if self.restart.is_waiting() => {}
+            Role::Idle if is_on_hold => {}
             Role::Idle => self.claim(now, key, vec![from.clone()], Asked::OwnerBefore),
             Role::Claiming(claim) => {
                 if !claim.waiting.contains(from) {
@@ -357,7 +359,16 @@ impl Handover {
             self.confirm(from, key);
         }
         let Some(entry) = self.entries.get_mut(&key) else { return };
-        if let Some(copy) = copy {
+        if let Some(mut copy) = copy {
+            let ends_claim = kind == AnswerKind::Stopped && matches!(entry.role, Role::Claiming(_));
+            if ends_claim
+                && self.prefers_handed_states
+                && copy.state.is_some()
+                && let Some(known) = entry.copy.take()
+            {
+                // The next term has to be higher than that of every known copy.
+                copy.version = copy.version.max(known.copy.version);
+            }
             let is_writers = copy.writer == *from && matches!(kind, AnswerKind::Idle | AnswerKind::Stopped);
             let source = match kind {
                 AnswerKind::Saved => Source::Saved,

@@ -1,11 +1,14 @@
 //! A node that was stalled or cut off asks before it acts, because the other members may have taken over its keys.
-//! The node stops its keys and claims them from all members, so that it continues from the newest state.
+//! The node stops its keys, waits until its view has recovered, and claims them from all members, so that it continues
+//! from the newest state. Its copies of other members' states are outdated, too.
 
 use std::time::Instant;
 
 use super::entry::Role;
 use super::loans::Loan;
 use super::machine::Handover;
+use super::types::Trust;
+use crate::lease::VIEW_RECOVERY;
 use crate::{Key, Lease};
 
 impl Handover {
@@ -27,8 +30,28 @@ impl Handover {
         self.entries.get(&key).is_some_and(|entry| entry.is_in_doubt)
     }
 
+    /// Returns true if no key may be claimed or started at this time.
+    pub(super) fn is_on_hold(&self) -> bool {
+        self.restart.is_waiting() || self.recovered_at.is_some()
+    }
+
+    /// Returns true if a key of a member that is gone may start from this node's copy, without asking the others.
+    pub(super) fn trusts_copies(&self, now: Instant) -> bool {
+        let is_recent = self.interrupted_at.is_some_and(|at| now < at + self.options.claim_patience);
+        self.options.trust == Trust::Copy && !is_recent
+    }
+
+    /// Claims this node's keys if its view has had time to recover from an interruption.
+    pub(super) fn check_recovery(&mut self, now: Instant) {
+        if self.recovered_at.take_if(|at| *at <= now).is_some() {
+            self.place_all(now);
+        }
+    }
+
     /// Handles a new interruption in the view.
     pub(super) fn ask_again(&mut self, now: Instant) {
+        self.interrupted_at = Some(now);
+        self.recovered_at = Some(now + VIEW_RECOVERY);
         let busy = self.entries.iter().filter(|(_, entry)| !matches!(entry.role, Role::Idle));
         for key in busy.map(|(key, _)| *key).collect::<Vec<Key>>() {
             let entry = self.entry(now, key);

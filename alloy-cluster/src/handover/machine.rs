@@ -73,6 +73,10 @@ pub struct Handover {
     pub(super) stats: HandoverStats,
     pub(super) tick_at: Option<Instant>,
     pub(super) remind_at: Option<Instant>,
+    /// The time of this node's last interruption, and the time until which it claims no keys after it.
+    pub(super) interrupted_at: Option<Instant>,
+    pub(super) recovered_at: Option<Instant>,
+    pub(super) prefers_handed_states: bool,
     unknown: usize,
     forget_at: Option<Instant>,
 }
@@ -104,9 +108,19 @@ impl Handover {
             stats: HandoverStats::default(),
             tick_at: None,
             remind_at: None,
+            interrupted_at: None,
+            recovered_at: None,
+            prefers_handed_states: false,
             unknown: 0,
             forget_at: None,
         }
+    }
+
+    /// Makes a key always start with the state of the member that has just stopped it, whatever its version. This suits
+    /// states that only follow the clock, such as the time of the last poll. By default the higher version wins, which
+    /// protects a position from a member that had to start without it.
+    pub fn prefer_handed_states(&mut self) {
+        self.prefers_handed_states = true;
     }
 
     /// Sets all keys of the group in the whole cluster, as far as this node knows them. Removed keys are stopped,
@@ -267,6 +281,7 @@ impl Handover {
         }
         self.replicate(now);
         self.check_restart(now);
+        self.check_recovery(now);
         self.compare_keys(now);
         if self.forget_at.is_some_and(|at| at <= now) {
             self.forget_at = None;
@@ -277,7 +292,11 @@ impl Handover {
     /// Returns the time at which [`handle_timeout`](Handover::handle_timeout) has to be called next.
     pub fn poll_deadline(&self) -> Option<Instant> {
         let deadlines = [self.tick_at, self.remind_at, self.replicas.flush_at, self.forget_at];
-        deadlines.into_iter().chain([self.restart.deadline(), self.key_sets.round_at]).flatten().min()
+        deadlines
+            .into_iter()
+            .chain([self.restart.deadline(), self.recovered_at, self.key_sets.round_at])
+            .flatten()
+            .min()
     }
 
     /// Returns the next request to the caller.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Key, Origin};
+use alloy_cluster::{Key, Origin, Version};
 
 const KEYS: Key = 40;
 
@@ -107,5 +107,49 @@ fn members_that_stay_silent_are_assumed_dead() {
         let (lease, now) = (network.swim("node-0").lease(), network.now());
         assert!(lease.cut_off_since(now + ms(bound - 3000)).is_some());
         assert_eq!(lease.cut_off_since(now + ms(bound)), None);
+    }
+}
+
+#[test]
+fn a_node_that_returns_does_not_start_from_its_copies_of_a_member_that_died_meanwhile() {
+    for seed in 0..6 {
+        let mut network = cluster(seed, 3);
+        network.crash("node-0");
+        network.run_for(ms(500), |_| {});
+        network.pause("node-1");
+        network.run_for(ms(25_000), |_| {});
+        let since = network.started().len();
+        network.resume("node-1");
+        network.run_for(ms(10_000), check_one_may_act);
+        assert!(network.is_settled() && network.started().len() > since, "{}", network.describe());
+        for start in &network.started()[since..] {
+            assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
+        }
+    }
+}
+
+#[test]
+fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
+    for is_preferred in [false, true] {
+        let mut network = cluster(1, 1);
+        let since = network.started().len();
+        network.start_with("node-1", |handover, now| {
+            if is_preferred {
+                handover.prefer_handed_states();
+            }
+            let version = Version { term: 50, sequence: 0 };
+            for key in 0..KEYS {
+                handover.offer_state(now, key, 0u64.to_le_bytes().to_vec().into(), version);
+            }
+        });
+        network.run_for(ms(5000), |_| {});
+        let starts = network.started()[since..].iter().filter(|start| start.node.as_str() == "node-1");
+        let starts: Vec<_> = starts.collect();
+        assert!(!starts.is_empty());
+        for start in starts {
+            assert_eq!(matches!(start.origin, Origin::Handed { .. }), is_preferred, "{start:?}");
+            let (version, _) = network.handover("node-1").state(start.key).unwrap();
+            assert!(version.term > 50, "{version:?}");
+        }
     }
 }

@@ -132,7 +132,10 @@ impl Ownership {
     /// Returns the shard for the keys of one component. If a component calls this again, it gets a
     /// new, empty shard.
     pub fn shard(&self, component: &str, sharing: Sharing) -> Shard {
-        self.shard_with(component, sharing, HandoverOptions::default())
+        let shard = self.shard_with(component, sharing, HandoverOptions::default());
+        // These states are times, such as a target's last slot.
+        shard.core.lock().handover.prefer_handed_states();
+        shard
     }
 
     pub(super) fn shard_with(&self, component: &str, sharing: Sharing, options: HandoverOptions) -> Shard {
