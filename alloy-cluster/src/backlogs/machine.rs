@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::backlog::Backlog;
 use super::peers::Peers;
 use super::wire::{self, Absent, Message, Revision};
+use crate::lease::VIEW_RECOVERY;
 use crate::{Key, NodeName, View};
 
 /// The time after its start in which a node that sees no other member sends nothing, because it may still be joining.
@@ -41,6 +42,7 @@ const ABSENT_MAX: usize = 256;
 ///    waits.
 /// 3. A living member is awaited until it has delivered nothing for twice that time, and at least a minute, while the
 ///    destination took this node's data.
+/// 4. A node that was stalled or cut off sends nothing until it has exchanged reports with the members again.
 ///
 /// Members that speak only version 2 of the protocol neither report nor wait.
 pub struct Backlogs {
@@ -58,8 +60,19 @@ pub struct Backlogs {
     changes: u64,
     /// The start of this node, until it knows the backlogs of the members.
     starting_since: Option<Instant>,
+    /// Set after an interruption of this node, until it knows the backlogs of the members again.
+    recovery: Option<Recovery>,
     delivering_since: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
+}
+
+/// The wait of a node that may have missed reports.
+struct Recovery {
+    since: Instant,
+    /// The sequence number of the report that all members have to confirm. They send their own with the confirmation,
+    /// if this node lacks it.
+    sequence: u64,
+    has_view_recovered: bool,
 }
 
 /// The last report of another member.
@@ -107,6 +120,7 @@ impl Backlogs {
             others: BTreeMap::new(),
             changes: 0,
             starting_since: Some(now),
+            recovery: None,
             delivering_since: None,
             outgoing: VecDeque::new(),
         }
@@ -123,8 +137,15 @@ impl Backlogs {
         if Arc::ptr_eq(&view, &self.view) {
             return;
         }
+        let is_interrupted = view.interruptions > self.view.interruptions;
         self.view = view;
         self.peers.follow(now, &self.view, &self.me);
+        if is_interrupted {
+            self.peers.forget_attempts();
+            self.report_by(now);
+            self.recovery =
+                Some(Recovery { since: now, sequence: self.revision.sequence, has_view_recovered: false });
+        }
         if let Some(me) = self.view.member(&self.me)
             && me.node.incarnation != self.revision.incarnation
         {
@@ -164,9 +185,10 @@ impl Backlogs {
         self.peers.have_received(self.announced)
     }
 
-    /// Returns false while a node that has just started waits for the reports of the members, for at most 10 s.
+    /// Returns false while a node waits for the reports of the members, for at most 10 s: after its start, and after it
+    /// was stalled or cut off.
     pub fn is_ready(&self) -> bool {
-        self.starting_since.is_none()
+        self.starting_since.is_none() && self.recovery.is_none()
     }
 
     /// Returns true if this node may send its record of the key with this time.
@@ -237,7 +259,10 @@ impl Backlogs {
             Presence::Absent { kept_until, .. } => Some(kept_until),
             Presence::Present { .. } => None,
         });
-        others.chain(self.peers.deadline()).chain(self.ready_at()).min()
+        let recovery = self.recovery.as_ref().map(|recovery| {
+            recovery.since + if recovery.has_view_recovered { START_PATIENCE } else { VIEW_RECOVERY }
+        });
+        others.chain(self.peers.deadline()).chain(self.ready_at()).chain(recovery).min()
     }
 
     /// Returns the next message to send, with its receiver.
@@ -357,6 +382,13 @@ impl Backlogs {
         let has_heard_all = !self.peers.is_empty() && self.peers.have_answered();
         if has_heard_all || self.ready_at().is_some_and(|at| at <= now) {
             self.starting_since = None;
+        }
+        if let Some(recovery) = &mut self.recovery {
+            recovery.has_view_recovered = now >= recovery.since + VIEW_RECOVERY;
+            let is_informed = self.peers.have_answered() && self.peers.have_received(recovery.sequence);
+            if recovery.has_view_recovered && is_informed || now >= recovery.since + START_PATIENCE {
+                self.recovery = None;
+            }
         }
     }
 

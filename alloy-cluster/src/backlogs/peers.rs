@@ -65,6 +65,13 @@ impl Peers {
         }
     }
 
+    /// Forgets the reports that are on their way, so that the next one is sent without a pause.
+    pub(super) fn forget_attempts(&mut self) {
+        for peer in self.by_name.values_mut() {
+            peer.unanswered = 0;
+        }
+    }
+
     /// Returns the members to which the report has to be sent.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<NodeName> {
         let mut due = Vec::new();

@@ -247,3 +247,21 @@ fn members_of_version_2_get_no_reports_and_are_not_awaited() {
     world.accept_and_announce("a", 10, 1);
     assert_eq!((world.network.view("a").members().len(), world.bytes_sent), (2, 0));
 }
+
+#[test]
+fn a_node_that_was_stalled_asks_for_the_backlogs_that_have_grown_meanwhile() {
+    let mut world = World::new(1, &["a", "b", "c"]);
+    world.network.pause("b");
+    let stalled = world.running.remove(&NodeName::from("b")).expect("it runs");
+    world.run(10);
+    world.failing.insert("a".into());
+    world.accept_and_announce("a", 10, 1);
+    world.network.resume("b");
+    world.running.insert("b".into(), stalled);
+    world.disk("b").records.extend([(20, 1), (20, 2)]);
+    world.run(3);
+    assert_eq!(world.arrived, [(20, 2)]);
+    world.failing.clear();
+    world.run(1);
+    assert_eq!(world.arrived, [(20, 2), (10, 1), (20, 1)]);
+}
