@@ -101,7 +101,9 @@ impl Order {
     async fn report(&self, logs: &Logs) -> bool {
         let own = &logs.own;
         let state = own.custody.state();
-        if own.standing().is_away() || state.lag > own.options.batching.deadline + LAG_MAX {
+        // Held records are released on all members at once, so each has to know which ones the others hold.
+        let is_late = own.gate.is_holding() || state.lag > own.options.batching.deadline + LAG_MAX;
+        if is_late || own.standing().is_away() {
             self.fall_behind(own);
         }
         let all = logs.all();

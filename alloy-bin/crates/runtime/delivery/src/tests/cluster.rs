@@ -15,6 +15,17 @@ struct Member {
 
 /// Starts a member with its own folder, which joins the cluster of `other`.
 async fn member(world: &World, name: &str, other: Option<&Member>, wait: Duration) -> Member {
+    member_with_deadline(world, name, other, wait, Duration::from_millis(10)).await
+}
+
+/// Does the same as [`member`], with the time for which records wait for a request to fill up.
+async fn member_with_deadline(
+    world: &World,
+    name: &str,
+    other: Option<&Member>,
+    wait: Duration,
+    deadline: Duration,
+) -> Member {
     let address = ([127, 0, 0, 1], 0).into();
     let flags = ClusterFlags {
         enabled: true,
@@ -27,7 +38,7 @@ async fn member(world: &World, name: &str, other: Option<&Member>, wait: Duratio
     ownership.set_backlog_wait(wait);
     let folder = world.folder.path().join(name);
     let mut options = Options { directory: folder.join("log"), ..world.options.clone() };
-    options.batching.deadline = Duration::from_millis(10);
+    options.batching.deadline = deadline;
     let outbox = Outbox::open(options.clone()).unwrap();
     outbox.join_cluster(&ownership, "endpoint", &folder);
     let membership = tokio::spawn(member.run(CancellationToken::new()));
@@ -121,6 +132,25 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
     world.counts(|counts| counts.samples == 25).await;
     assert_eq!(arrived(&world.receiver, moved), Vec::from_iter(0..10));
     eventually("the report ends", async || two.outbox.delay().is_none().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late() {
+    let world = World::new().await;
+    let ([one, two], [crashing, _sending]) = pair(&world, LONG).await;
+    one.accept(shared_lane(1), 0..5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    crashing.crash().await;
+    world.receiver.answer(Answer::Accept);
+    // With this deadline, no record of the third member is late.
+    let three = member_with_deadline(&world, "three", Some(&two), LONG, LONG).await;
+    let _sending = send(&three.outbox);
+    three.sees_staying(2).await;
+    three.accept(shared_lane(1), 5..10).await;
+    three.holds(5).await;
+    let destination = two.outbox.logs.order.destination.get().unwrap();
+    let is_reported = || destination.statuses().iter().any(|status| status.name.as_str() == "three");
+    eventually("the held records are reported", async || is_reported().then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
