@@ -17,7 +17,7 @@ use crate::otlp::Output;
 use crate::ottl::Complaints;
 use alloy_component::ownership::Sharing;
 use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
-use alloy_delivery::{Error, Journal, Piece, Staged};
+use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
 use alloy_traces::{Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
@@ -205,20 +205,23 @@ impl Desk {
         staged.ok()
     }
 
-    /// Puts spans into the log, and then into the sampler with `add`. So both have the same order.
-    fn keep(&self, pieces: &[Piece], add: impl FnOnce(&Record)) -> Result<Staged, Error> {
-        let staged = self.journal.stage(pieces)?;
-        add(&Record { end: staged.end, hold: staged.hold.clone() });
-        Ok(staged)
-    }
-
-    /// Waits until spans are in the log's file. Otherwise they stay with their sender.
-    async fn written(&self, staged: Staged) -> Result<(), Error> {
-        let written = self.journal.written(&staged).await;
-        if written.is_err() {
-            self.state().sampler.withdraw(&Record { end: staged.end, hold: staged.hold });
-        }
-        written
+    /// Waits until spans are in the log's file, and then puts them into the sampler with `add`.
+    ///
+    /// IMPORTANT: the sampler must not get them earlier. It could pass them on, although the write fails and their
+    /// sender keeps them.
+    async fn keep(
+        &self,
+        staged: Staged,
+        add: impl FnOnce(&mut TailSampler, Instant, &Record),
+    ) -> Result<(), ConsumeError> {
+        self.journal.written(&staged).await.map_err(|error| error.refusal(&self.id))?;
+        self.with(|state, now, _| {
+            if state.phase == Phase::Closed {
+                return Err(self.closed());
+            }
+            add(&mut state.sampler, now, &Record { end: staged.end, hold: staged.hold });
+            Ok(())
+        })
     }
 
     /// Passes sampled traces on until `finished`, and then the rest.
@@ -288,8 +291,7 @@ impl Consumer<OtlpBatch> for Desk {
                     false => state.sampler.make_room(now, bytes, report),
                 };
                 if has_room {
-                    let staged = self.keep(&pieces, |record| state.sampler.add(now, batch, record));
-                    return staged.map(Some).map_err(|error| error.refusal(&self.id));
+                    return self.journal.stage(&pieces).map(Some).map_err(|error| error.refusal(&self.id));
                 }
                 if !state.blocks {
                     let reason = "sampled traces wait for the next component, and there is no room for more";
@@ -298,7 +300,7 @@ impl Consumer<OtlpBatch> for Desk {
                 Ok(None)
             });
             if let Some(staged) = result? {
-                return self.written(staged).await.map_err(|error| error.refusal(&self.id));
+                return self.keep(staged, |sampler, now, record| sampler.add(now, batch, record)).await;
             }
             room.await;
         }
@@ -320,13 +322,12 @@ impl Owner for Desk {
     async fn adopt(&self, content: Bytes) -> Result<(), String> {
         let entries = read_moved(&content)?;
         let pieces = records::of_entries(&entries);
-        let staged = self.with(|state, now, _| match state.phase {
-            Phase::Closed => Err(self.closed().to_string()),
-            Phase::Open | Phase::Closing => self
-                .keep(&pieces, |record| state.sampler.adopt(now, entries, record))
-                .map_err(|error| error.to_string()),
-        })?;
-        self.written(staged).await.map_err(|error| error.to_string())
+        if self.state().phase == Phase::Closed {
+            return Err(self.closed().to_string());
+        }
+        let staged = self.journal.stage(&pieces).map_err(|error| error.to_string())?;
+        let kept = self.keep(staged, |sampler, now, record| sampler.adopt(now, entries, record)).await;
+        kept.map_err(|error| error.to_string())
     }
 
     fn handle_failure(&self, was_owner: WasOwner) {
