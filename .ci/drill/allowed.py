@@ -122,7 +122,8 @@ def cut_off_from_one(difference: Difference, evidence: Evidence) -> bool:
 
 def two_owners(difference: Difference, evidence: Evidence) -> bool:
     """The members disagreed for a moment about one that had failed or returned. The receiver has kept one of the two samples."""
-    return any(0 <= copy.at - change <= DETECTION_S for event in evidence.of(*FAILED) for change in (event.begin, event.end) for copy in difference.copies)
+    # The end of a partition is noted when the last of its rules is deleted.
+    return any(-0.5 <= copy.at - change <= DETECTION_S for event in evidence.of(*FAILED) for change in (event.begin, event.end) for copy in difference.copies)
 
 
 def decided_apart(difference: Difference, evidence: Evidence) -> bool:

@@ -19,6 +19,7 @@ def configuration(label: str, revision: int) -> str:
     """Remote write has its default settings. The other endpoints retry sooner than by default, to keep the drill short."""
     world = f"http://{WORLD}:{WORLD_PORT}"
     return f"""
+logging {{ levels = {{ "alloy_bin::ownership" = "debug" }} }}
 discovery.http "all" {{ url = "{world}/targets"; refresh_interval = "2s" }}
 prometheus.scrape "all" {{
   targets = discovery.http.all.targets; forward_to = [prometheus.remote_write.store.receiver]

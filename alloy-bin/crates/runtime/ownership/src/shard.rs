@@ -145,7 +145,7 @@ impl Core {
         let mut inner = self.lock();
         let Inner { handover, intents, .. } = &mut *inner;
         let result = look(handover, intents, Instant::now());
-        inner.drain();
+        inner.drain(&self.component);
         if !inner.turns.is_empty() {
             self.turn.notify_one();
         }
@@ -186,11 +186,29 @@ impl Inner {
         turn
     }
 
-    fn drain(&mut self) {
+    fn name(&self, key: u64) -> Option<&str> {
+        self.names.get(&key).map(|name| &**name)
+    }
+
+    fn drain(&mut self, component_id: &str) {
         while let Some(event) = self.handover.poll_event() {
             let turn = match event {
-                Event::Start { key, state, origin } => Turn::Start { key, state, origin: origin.into() },
-                Event::Stop { key } => Turn::Stop { key },
+                Event::Start { key, state, origin } => {
+                    let version = self.handover.state(key).map(|(version, _)| version);
+                    tracing::debug!(
+                        component_id,
+                        key,
+                        name = self.name(key),
+                        ?origin,
+                        ?version,
+                        "a key starts"
+                    );
+                    Turn::Start { key, state, origin: origin.into() }
+                }
+                Event::Stop { key } => {
+                    tracing::debug!(component_id, key, name = self.name(key), "a key stops");
+                    Turn::Stop { key }
+                }
             };
             self.turns.push_back(turn);
         }

@@ -233,7 +233,7 @@ impl Lookups {
     }
 
     fn end_round(&mut self, now: Instant, member: &Member<'_>) {
-        let Some(Round { keys, mut findings, .. }) = self.round.take() else { return };
+        let Some(Round { keys, mut findings, unanswered, .. }) = self.round.take() else { return };
         for (source, key) in keys {
             let (mut records, mut has_to_wait) = (Vec::new(), false);
             for finding in findings.remove(&key).unwrap_or_default() {
@@ -247,10 +247,12 @@ impl Lookups {
             if has_to_wait {
                 self.postpone(now, key);
             } else if let Some(Waiting { state, origin, .. }) = self.waiting.remove(&key) {
+                let found = records.len();
                 let (state, origin) = match choose(key, state.as_ref(), records, member.targets) {
                     Some(better) => (Some(better), Origin::Replica),
                     None => (state, origin),
                 };
+                tracing::debug!(key, found, ?origin, ?unanswered, "the lookup of a log's position has ended");
                 self.started.insert((source, key));
                 self.turns.push_back(Turn::Start { key, state, origin });
             }
