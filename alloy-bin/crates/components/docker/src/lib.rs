@@ -2,13 +2,11 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `engine` | requests to the engine, and their errors |
 //! | `discovery` | `discovery.docker` |
 //! | `loki` | `loki.source.docker` |
 #![forbid(unsafe_code)]
 
 pub mod discovery;
-mod engine;
 pub mod loki;
 
 #[cfg(test)]

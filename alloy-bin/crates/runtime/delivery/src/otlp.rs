@@ -3,18 +3,15 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
-use http_body_util::{BodyExt as _, Limited};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
-use percent_encoding::percent_decode_str;
 
 use super::Rejection;
 use super::answer::{Obstacle, Verdict};
 use super::client::{Outcome, beginning, retry_after, shown};
 use super::options::Dialect;
+use alloy_http::grpc::{self, Reply};
 use alloy_otlp::{PackedRequest, rejected_by_response, retry_delay};
 
 /// Maximum number of bytes that are read of an answer.
@@ -23,33 +20,28 @@ const ANSWER_BYTES: usize = 64 << 10;
 /// Sets the headers and the body of the request that carries a joined body.
 pub(super) fn prepare(dialect: Dialect, request: &mut Request<Bytes>) {
     let packed = PackedRequest::of(request.body());
-    let is_grpc = dialect == Dialect::OtlpGrpc;
-    let name = if is_grpc { "grpc-encoding" } else { "content-encoding" };
+    if dialect == Dialect::OtlpGrpc {
+        grpc::prepare(request, packed.encoding);
+        *request.body_mut() = packed.grpc;
+        return;
+    }
     let headers = request.headers_mut();
     if let Some(encoding) = packed.encoding {
-        headers.insert(name, HeaderValue::from_static(encoding));
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(encoding));
     }
-    let kind = if is_grpc { "application/grpc" } else { "application/x-protobuf" };
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    if is_grpc {
-        headers.insert(header::TE, HeaderValue::from_static("trailers"));
-        *request.version_mut() = Version::HTTP_2;
-    }
-    *request.body_mut() = if is_grpc { packed.grpc } else { packed.http };
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+    *request.body_mut() = packed.http;
 }
 
 /// Reads the answer. Over gRPC, the end of the answer tells the result, and it may take as long as
 /// the request.
 pub(super) async fn judge(dialect: Dialect, response: Response<Incoming>, patience: Duration) -> Outcome {
-    let (head, body) = response.into_parts();
     if dialect == Dialect::OtlpHttp {
+        let (head, body) = response.into_parts();
         return judge_http(&head, &beginning(body, ANSWER_BYTES).await);
     }
-    match tokio::time::timeout(patience, Limited::new(body, ANSWER_BYTES).collect()).await {
-        Ok(Ok(body)) => {
-            let trailers = body.trailers().cloned().unwrap_or_default();
-            judge_grpc(&head, &trailers, &body.to_bytes())
-        }
+    match tokio::time::timeout(patience, Reply::read(response, ANSWER_BYTES)).await {
+        Ok(Ok(reply)) => judge_grpc(&reply),
         Ok(Err(error)) => Outcome::unavailable(format!("the answer was broken off: {error}")),
         Err(_) => Outcome::unavailable(format!("the answer has not ended within {patience:?}")),
     }
@@ -80,19 +72,10 @@ fn judge_http(head: &http::response::Parts, body: &[u8]) -> Outcome {
     }
 }
 
-fn judge_grpc(head: &http::response::Parts, trailers: &HeaderMap, body: &[u8]) -> Outcome {
-    let find = |name: &str| {
-        let value = trailers.get(name).or_else(|| head.headers.get(name))?;
-        value.to_str().ok()
-    };
-    let code: Option<u32> = find("grpc-status").and_then(|code| code.parse().ok());
-    let message = find("grpc-message").unwrap_or_default();
-    let message = percent_decode_str(message).decode_utf8_lossy().into_owned();
-    let after: Option<Duration> = find("grpc-status-details-bin").and_then(|details| {
-        let bytes = STANDARD_NO_PAD.decode(details).or_else(|_| STANDARD.decode(details)).ok()?;
-        retry_delay(&bytes)
-    });
-    let Some(code) = code else {
+fn judge_grpc(reply: &Reply) -> Outcome {
+    let Some(code) = reply.code() else {
+        let head = reply.head();
+        let body = reply.body();
         // An intermediary such as a proxy has answered. It has not looked at the data, only at its
         // size.
         let why = format!("status {} and none of gRPC: {}", head.status, shown(body));
@@ -108,9 +91,11 @@ fn judge_grpc(head: &http::response::Parts, trailers: &HeaderMap, body: &[u8]) -
             _ => Outcome::Later { obstacle: Obstacle::Address, why, after: None },
         };
     };
+    let message = reply.description();
+    let after = reply.details().and_then(|details| retry_delay(&details));
     let why = format!("gRPC status {code}: {}", shown(message.as_bytes()));
     match grpc_verdict(code, &message, after.is_some()) {
-        None => taken(body.get(5..).unwrap_or_default()),
+        None => taken(reply.message().unwrap_or_default()),
         Some(Verdict::Keep(obstacle)) => Outcome::Later { obstacle, why, after },
         Some(Verdict::Drop(reason)) => Outcome::Never { why, reason, written: None },
     }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `options.rs` | the options of a client: attributes and blocks that are the same for all components |
 //! | `client.rs` | the client: headers, authorization, redirects |
+//! | `grpc.rs` | unary calls of gRPC |
 //! | `aws/` | signatures for AWS, and the keys for them |
 //! | `credentials.rs` | the `Authorization` header: fixed, from a file, or a token |
 //! | `oauth2.rs` | OAuth 2 tokens by client credentials, kept until they expire |
@@ -27,6 +28,7 @@ mod authorities;
 mod aws;
 mod client;
 mod credentials;
+pub mod grpc;
 mod in_memory;
 mod names;
 mod oauth2;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use self::targets::{Container, Network, Shape, targets};
-use crate::engine::{Access, Engine, Problem};
 use alloy_component::Target;
 use alloy_component::http_client::{HttpClientOptions, escape};
 use alloy_config::{Body, Decode};
+use alloy_docker_client::{Access, Engine, Problem};
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 mod targets;

@@ -3,13 +3,9 @@
 use std::time::Instant;
 
 use alloy_component::http_client::ClientParts;
-use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
-use http::{HeaderMap, Method, Request};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio_util::task::AbortOnDropHandle;
+use alloy_http::grpc::{call, request};
+use anyhow::{Context, ensure};
+use prost::Message;
 use url::Url;
 
 use super::address::choose;
@@ -29,6 +25,19 @@ const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN
 const UNAVAILABLE: f64 = 14.0;
 /// The maximum size of an answer, which has seven bytes.
 const ANSWER_BYTES_MAX: usize = 4 << 10;
+
+#[derive(Message)]
+struct HealthCheckRequest {
+    #[prost(string, tag = "1")]
+    service: String,
+}
+
+#[derive(Message)]
+struct HealthCheckResponse {
+    /// An index into [`STATES`].
+    #[prost(uint32, tag = "1")]
+    status: u32,
+}
 
 pub(super) async fn probe(
     target: &str,
@@ -83,41 +92,14 @@ pub(super) async fn probe(
 }
 
 /// Calls `grpc.health.v1.Health/Check`. Returns gRPC's status, and the state of the service.
-async fn ask(stream: Box<dyn Stream>, base: &str, grpc: &GrpcProbe) -> anyhow::Result<(u16, usize)> {
-    let mut builder = http2::Builder::new(TokioExecutor::new());
-    let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(TokioIo::new(stream)).await?;
-    let _connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
-    let request = Request::builder()
-        .method(Method::POST)
-        .uri(format!("{base}/grpc.health.v1.Health/Check"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(Full::new(message(grpc.service.as_deref().unwrap_or_default())?))?;
-    let response = sender.send_request(request).await.context("no answer")?;
-    let (head, body) = response.into_parts();
-    ensure!(head.status.is_success(), "the server answers with the HTTP status {}", head.status);
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(anyhow::Error::from_boxed)?;
-    // An answer without a message has the status in its head.
-    let status = |headers: &HeaderMap| headers.get("grpc-status")?.to_str().ok()?.parse().ok();
-    let status: Option<u16> = body.trailers().and_then(status).or_else(|| status(&head.headers));
-    let status = status.context("the answer has no gRPC status")?;
-    let body = body.to_bytes();
-    // One byte for compression, four for the length, and the field `status` (number 1, a number).
-    let state = match body.get(5..) {
-        _ if status != 0 => 0,
-        Some([0x08, state, ..]) => usize::from(*state),
-        // The number 0 is not written.
-        Some([]) => 0,
-        _ => bail!("the answer is not that of a health check"),
-    };
-    Ok((status, state))
-}
-
-/// Writes the message with the service's name as field number 1.
-fn message(service: &str) -> anyhow::Result<Bytes> {
-    let length = u8::try_from(service.len()).ok().filter(|length| *length < 128);
-    let length = length.context("grpc.service is longer than 127 bytes")?;
-    let field = if service.is_empty() { Vec::new() } else { [&[0x0a, length], service.as_bytes()].concat() };
-    let size = (field.len() as u32).to_be_bytes();
-    Ok([&[0][..], &size, &field].concat().into())
+async fn ask(stream: Box<dyn Stream>, base: &str, grpc: &GrpcProbe) -> anyhow::Result<(u32, usize)> {
+    let message = HealthCheckRequest { service: grpc.service.clone().unwrap_or_default() };
+    let request = request(&format!("{base}/grpc.health.v1.Health/Check"), &message.encode_to_vec())?;
+    let reply = call(stream, request, ANSWER_BYTES_MAX).await?;
+    let status = reply.code().context("the answer has no gRPC status")?;
+    if status != 0 {
+        return Ok((status, 0));
+    }
+    let response = reply.message().and_then(|message| HealthCheckResponse::decode(message).ok());
+    Ok((status, response.context("the answer is not that of a health check")?.status as usize))
 }

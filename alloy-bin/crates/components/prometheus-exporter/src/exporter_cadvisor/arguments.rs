@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use alloy_component::http_client::HttpClientOptions;
 use alloy_config::{Body, Decode, decode_foreign, did_you_mean, meaningless};
+use alloy_docker_client::Access;
+use alloy_http::HttpClientOptions;
 use serde_json::json;
 
 /// The kinds of metrics that exist here.
@@ -39,7 +40,7 @@ pub struct Arguments {
     pub(super) variables: Vec<String>,
     pub(super) is_root_hidden: bool,
     pub(super) raw: Raw,
-    pub(super) docker: Option<Docker>,
+    pub(super) docker: Option<Access>,
     pub(super) containerd: Option<PathBuf>,
     pub(super) containerd_namespace: String,
 }
@@ -50,13 +51,6 @@ pub(super) enum Raw {
     /// Those whose names begin with one of these texts.
     BeginningWith(Vec<String>),
     All,
-}
-
-/// The place of a Docker engine.
-pub(super) struct Docker {
-    /// The URL before the path of a request.
-    pub(super) base: String,
-    pub(super) options: HttpClientOptions,
 }
 
 impl Decode for Arguments {
@@ -136,7 +130,7 @@ fn kinds(body: &mut Body<'_>) -> BTreeSet<&'static str> {
     KINDS.into_iter().filter(runs).collect()
 }
 
-fn docker(body: &mut Body<'_>) -> Option<Docker> {
+fn docker(body: &mut Body<'_>) -> Option<Access> {
     let host: String = body.optional("docker_host", "unix:///var/run/docker.sock".to_owned());
     let is_secure = body.optional("use_docker_tls", false);
     let mut file = |name: &str, default: &str| body.optional(name, default.to_owned());
@@ -145,25 +139,23 @@ fn docker(body: &mut Body<'_>) -> Option<Docker> {
         "cert_file": file("docker_tls_cert", "cert.pem"),
         "key_file": file("docker_tls_key", "key.pem"),
     });
-    let (base, options) = match host.split_once("://") {
-        _ if host.is_empty() => return None,
-        Some(("unix", path)) if path.starts_with('/') => {
-            ("http://docker".to_owned(), HttpClientOptions::at_socket(path.into()))
-        }
-        Some(("tcp" | "http" | "https", address)) if is_secure || host.starts_with("https") => {
-            let fields = json!({ "tls_config": if is_secure { tls } else { json!({}) } });
+    if host.is_empty() {
+        return None;
+    }
+    let address = host.split_once("://").filter(|(scheme, _)| matches!(*scheme, "tcp" | "http" | "https"));
+    let access = match address {
+        Some((_, address)) if is_secure => {
+            let fields = json!({ "tls_config": tls });
             let options = fields.as_object().map(|fields| decode_foreign(fields, &[]));
-            (format!("https://{address}"), options.and_then(Result::ok).unwrap_or_default())
+            Access::parse(&format!("https://{address}"), options.and_then(Result::ok).unwrap_or_default())
         }
-        Some(("tcp" | "http", address)) => (format!("http://{address}"), HttpClientOptions::default()),
-        _ => {
-            let examples = r#""unix:///var/run/docker.sock", "tcp://HOST:2375""#;
-            body.error_at(
-                "docker_host",
-                format!("{host:?} is not the address of an engine; examples: {examples}"),
-            );
-            return None;
-        }
+        _ => Access::parse(&host, HttpClientOptions::default()),
     };
-    Some(Docker { base: base.trim_end_matches('/').to_owned(), options })
+    match access {
+        Ok(access) => return Some(access),
+        // A URL without a valid host is like an engine that does not answer: the groups still have metrics.
+        Err(reason) if address.is_some() => body.warn_at("docker_host", reason),
+        Err(reason) => body.error_at("docker_host", reason),
+    }
+    None
 }

@@ -3,16 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use alloy_http::grpc;
 use anyhow::{Context, ensure};
-use bytes::Bytes;
-use http::{Method, Request};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use serde::Deserialize;
 use tokio::net::UnixStream;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::containers::Container;
 
@@ -75,26 +70,14 @@ impl Containerd {
     /// Asks for a container.
     pub(super) async fn container(&self, id: &str) -> anyhow::Result<Container> {
         let stream = UnixStream::connect(&self.socket).await.context("cannot connect")?;
-        let (mut sender, connection) =
-            http2::Builder::new(TokioExecutor::new()).handshake(TokioIo::new(stream)).await?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
         let message = GetContainerRequest { id: id.to_owned() }.encode_to_vec();
-        let message = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
-        let request = Request::builder()
-            .method(Method::POST)
-            .uri("http://containerd/containerd.services.containers.v1.Containers/Get")
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .header("containerd-namespace", &self.namespace)
-            .body(Full::new(Bytes::from(message)))?;
-        let response = sender.send_request(request).await.context("no answer")?;
-        let status = response.headers().get("grpc-status").cloned();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX);
-        let body = body.collect().await.map_err(anyhow::Error::from_boxed)?;
-        let status = body.trailers().and_then(|trailers| trailers.get("grpc-status").cloned()).or(status);
-        ensure!(status.as_ref().is_some_and(|status| status == "0"), "the gRPC status is {status:?}");
-        let body = body.to_bytes();
-        let message = body.get(5..).context("the answer has no message")?;
+        let mut request =
+            grpc::request("http://containerd/containerd.services.containers.v1.Containers/Get", &message)?;
+        request.headers_mut().insert("containerd-namespace", self.namespace.parse()?);
+        let reply = grpc::call(stream, request, ANSWER_BYTES_MAX).await?;
+        let code = reply.code().context("the answer has no gRPC status")?;
+        ensure!(code == 0, "gRPC status {code}: {}", reply.description());
+        let message = reply.message().context("the answer has no message")?;
         parse(id, message).context("the answer cannot be read")
     }
 }

@@ -5,12 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use alloy_component::http_client::{HttpClient, HttpClientOptions, read};
-use anyhow::Context;
-use bytes::Bytes;
-use http::Request;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
+use alloy_docker_client::{Access, Engine, null_is_empty};
+use serde::Deserialize;
 
 use super::arguments::Arguments;
 use super::containerd::Containerd;
@@ -46,8 +42,8 @@ pub(super) struct Container {
 
 /// The engines, and the containers that they have told of.
 pub(super) struct Containers {
-    docker: Option<(String, HttpClient)>,
-    crio: HttpClient,
+    docker: Option<Engine>,
+    crio: Engine,
     containerd: Option<Containerd>,
     known: Mutex<HashMap<String, Known>>,
 }
@@ -61,10 +57,9 @@ struct Known {
 
 impl Containers {
     pub(super) fn new(arguments: &Arguments) -> Self {
-        let docker = arguments.docker.as_ref();
         Containers {
-            docker: docker.map(|docker| (docker.base.clone(), HttpClient::new(&docker.options))),
-            crio: HttpClient::new(&HttpClientOptions::at_socket(CRIO.into())),
+            docker: arguments.docker.as_ref().map(engine),
+            crio: engine(&Access::at_socket(CRIO.into())),
             containerd: arguments
                 .containerd
                 .as_ref()
@@ -106,14 +101,14 @@ impl Containers {
     /// Asks the engines for a container. An engine that does not answer does not know it.
     async fn ask(&self, group: &str, id: &str) -> Option<Container> {
         if group.rsplit('/').next().is_some_and(|name| name.starts_with("crio-")) {
-            let url = format!("http://crio/containers/{id}");
-            return Some(get::<CrioContainer>(&self.crio, &url).await.ok()?.into());
+            let path = format!("/containers/{id}");
+            return Some(self.crio.get::<CrioContainer>(&path, TIMEOUT).await.ok()?.into());
         }
-        if let Some((base, client)) = &self.docker {
-            match get::<DockerContainer>(client, &format!("{base}/containers/{id}/json")).await {
+        if let Some(docker) = &self.docker {
+            match docker.get::<DockerContainer>(&format!("/containers/{id}/json"), TIMEOUT).await {
                 Ok(container) => return Some(container.into()),
                 Err(error) => {
-                    tracing::debug!(id, error = %format!("{error:#}"), "Docker does not tell of a container")
+                    tracing::debug!(id, %error, "Docker does not tell of a container")
                 }
             }
         }
@@ -128,8 +123,7 @@ impl Containers {
 
     /// Returns the version of the Docker engine.
     pub(super) async fn docker_version(&self) -> Option<String> {
-        let (base, client) = self.docker.as_ref()?;
-        Some(get::<DockerVersion>(client, &format!("{base}/version")).await.ok()?.version)
+        Some(self.docker.as_ref()?.get::<DockerVersion>("/version", TIMEOUT).await.ok()?.version)
     }
 }
 
@@ -144,26 +138,8 @@ pub(super) fn container_id(group: &str) -> Option<&str> {
     parts.into_iter().find(|part| part.len() == 64 && part.chars().all(|c| c.is_ascii_hexdigit()))
 }
 
-async fn get<T: DeserializeOwned>(client: &HttpClient, url: &str) -> anyhow::Result<T> {
-    let mut request = Request::new(Bytes::new());
-    *request.uri_mut() = url.parse()?;
-    let whole = async {
-        let response = client.send(request).await?;
-        let status = response.status();
-        anyhow::ensure!(status.is_success(), "the engine answers {status}");
-        read(response, ANSWER_BYTES_MAX).await
-    };
-    let body = tokio::time::timeout(TIMEOUT, whole).await.context("the engine does not answer")??;
-    serde_json::from_slice(&body).context("the answer is not that of an engine")
-}
-
-/// Reads `null`, which Go writes for empty lists and maps, as an empty value.
-fn or_empty<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Default + Deserialize<'de>,
-{
-    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+fn engine(access: &Access) -> Engine {
+    Engine::new(access).with_answer_limit(ANSWER_BYTES_MAX)
 }
 
 #[derive(Deserialize)]
@@ -187,7 +163,7 @@ struct DockerContainer {
     state: DockerState,
     #[serde(default)]
     host_config: DockerHost,
-    #[serde(default, deserialize_with = "or_empty")]
+    #[serde(default, deserialize_with = "null_is_empty")]
     graph_driver: DockerLayers,
 }
 
@@ -195,9 +171,9 @@ struct DockerContainer {
 #[serde(rename_all = "PascalCase")]
 struct DockerConfig {
     image: String,
-    #[serde(default, deserialize_with = "or_empty")]
+    #[serde(default, deserialize_with = "null_is_empty")]
     labels: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "or_empty")]
+    #[serde(default, deserialize_with = "null_is_empty")]
     env: Vec<String>,
 }
 
@@ -225,7 +201,7 @@ struct DockerHost {
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct DockerLayers {
-    #[serde(deserialize_with = "or_empty")]
+    #[serde(deserialize_with = "null_is_empty")]
     data: BTreeMap<String, serde_json::Value>,
 }
 
@@ -266,9 +242,9 @@ struct CrioContainer {
     pid: u32,
     #[serde(default)]
     image: String,
-    #[serde(default, deserialize_with = "or_empty")]
+    #[serde(default, deserialize_with = "null_is_empty")]
     labels: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "or_empty")]
+    #[serde(default, deserialize_with = "null_is_empty")]
     annotations: BTreeMap<String, String>,
 }
 

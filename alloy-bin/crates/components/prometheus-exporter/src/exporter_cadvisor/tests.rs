@@ -38,6 +38,18 @@ fn errors_say_what_to_do() {
     check(r#"docker_host = "localhost""#, "unix:///var/run/docker.sock");
 }
 
+#[test]
+fn the_address_of_docker_follows_use_docker_tls() {
+    let check = |body: &str, expected: Option<&str>| {
+        assert_eq!(decode(body).unwrap().docker.as_ref().map(|access| access.host()), expected, "{body}");
+    };
+    check(r#"docker_host = "tcp://engine:2375""#, Some("tcp://engine:2375"));
+    check("docker_host = \"tcp://engine:2376\"\nuse_docker_tls = true", Some("https://engine:2376"));
+    check("docker_host = \"unix:///a.sock\"\nuse_docker_tls = true", Some("unix:///a.sock"));
+    check(r#"docker_host = """#, None);
+    check(r#"docker_host = "tcp://""#, None);
+}
+
 /// Writes files below a folder.
 fn files(folder: &Path, files: &[(&str, &str)]) {
     std::fs::create_dir_all(folder).unwrap();

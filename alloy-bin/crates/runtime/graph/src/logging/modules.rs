@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 30] = [
+const CRATES: [&str; 31] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
     "alloy_delivery",
     "alloy_docker",
+    "alloy_docker_client",
     "alloy_exporters",
     "alloy_faro",
     "alloy_formats",

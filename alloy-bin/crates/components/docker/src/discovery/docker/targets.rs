@@ -8,8 +8,8 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 
-use crate::engine::null_is_empty;
 use alloy_component::Target;
+use alloy_docker_client::null_is_empty;
 
 /// The arguments that determine the addresses.
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pieces::{CHUNK_BYTES, Found, Piece, Pieces, Source};
 use super::position::{Position, Times};
-use crate::engine::Problem;
+use alloy_docker_client::Problem;
 
 /// The length at which a line is cut; the rest is another line.
 const LINE_BYTES_MAX: usize = 64 * CHUNK_BYTES;

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::engine::Problem;
+use alloy_docker_client::Problem;
 
 /// The size of the chunks in which Docker splits a line.
 pub(super) const CHUNK_BYTES: usize = 16 << 10;

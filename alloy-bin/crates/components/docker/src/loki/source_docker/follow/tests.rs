@@ -5,11 +5,11 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::engine::Access;
 use crate::loki::source_docker::containers::tests::streams;
 use crate::loki::source_docker::pieces::tests::frame;
 use alloy_component::readers::Event;
 use alloy_component::{Fanout, LogsReceiver};
+use alloy_docker_client::Access;
 use alloy_testing::{LogSink, Scripted};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ fn follow(url: &str, position: Option<Position>) -> Following {
     };
     let follower = Follower {
         reader,
-        engine: Arc::new(Engine::new(&Access::at(url))),
+        engine: Arc::new(Engine::new(&Access::parse(url, Default::default()).unwrap())),
         id: "c".to_owned(),
         name: "web".to_owned(),
         labels: watch::Sender::new(streams("a", "a")).subscribe(),

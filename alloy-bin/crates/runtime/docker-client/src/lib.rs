@@ -1,4 +1,5 @@
 //! Requests to a container engine: Docker, or Podman with the same API.
+#![forbid(unsafe_code)]
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -10,18 +11,18 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-use alloy_component::http_client::{HttpClient, HttpClientOptions, parse_url, read};
 use alloy_config::Body;
+use alloy_http::{HttpClient, HttpClientOptions, parse_url, read};
 
-/// The maximum size of an answer that is not a log. A container has a few KiB in a list.
+/// The default for the maximum size of an answer that is not a log. A container has a few KiB in a list.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of bytes that are read of an error.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// The place of the engine, and the options for requests to it.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Access {
-    /// The argument `host`.
+pub struct Access {
+    /// The address as it was given.
     host: String,
     place: Place,
     http: HttpClientOptions,
@@ -35,53 +36,66 @@ enum Place {
 
 impl Access {
     /// Reads the argument `host`. The options count only for `http://` and `https://`, as in Alloy.
-    pub(crate) fn read(body: &mut Body<'_>, http: HttpClientOptions) -> Self {
+    pub fn read(body: &mut Body<'_>, http: HttpClientOptions) -> Self {
         let host: String = body.required("host");
-        let place = match host.split_once("://") {
+        Access::parse(&host, http).unwrap_or_else(|reason| {
             // A missing or unknown value is reported elsewhere.
-            _ if host.is_empty() => Ok(Place::Url(Uri::default())),
+            if !host.is_empty() {
+                body.error_at("host", reason);
+            }
+            Access { host, place: Place::Url(Uri::default()), http: HttpClientOptions::default() }
+        })
+    }
+
+    /// Parses the address of an engine. The options count only for `http://` and `https://`. The error is
+    /// human-readable.
+    pub fn parse(host: &str, http: HttpClientOptions) -> Result<Self, String> {
+        const EXAMPLES: &str = r#""unix:///var/run/docker.sock", "tcp://HOST:2375", "https://HOST:2376""#;
+        let place = match host.split_once("://") {
             Some(("unix", path)) if path.starts_with('/') => Ok(Place::Socket(path.into())),
             Some(("tcp", address)) => parse_url(&format!("http://{address}")).map(Place::Url),
-            Some(("http" | "https", _)) => parse_url(&host).map(Place::Url),
+            Some(("http" | "https", _)) => parse_url(host).map(Place::Url),
             Some(("npipe", _)) => Err("named pipes exist on Windows only".to_owned()),
             _ => Err(format!("{host:?} is not the address of an engine")),
         };
-        let place = place.unwrap_or_else(|reason| {
-            let examples = r#""unix:///var/run/docker.sock", "tcp://HOST:2375", "https://HOST:2376""#;
-            body.error_at("host", format!("{reason}; examples: {examples}"));
-            Place::Url(Uri::default())
-        });
+        let place = place.map_err(|reason| format!("{reason}; examples: {EXAMPLES}"))?;
         let http = if host.starts_with("http") { http } else { HttpClientOptions::default() };
-        Access { host, place, http }
+        Ok(Access { host: host.to_owned(), place, http })
     }
 
-    /// Returns the argument `host`.
-    pub(crate) fn host(&self) -> &str {
+    /// Returns the access to an engine that listens on a Unix socket.
+    pub fn at_socket(path: PathBuf) -> Self {
+        let host = format!("unix://{}", path.display());
+        Access { host, place: Place::Socket(path), http: HttpClientOptions::default() }
+    }
+
+    /// Returns the address as it was given.
+    pub fn host(&self) -> &str {
         &self.host
-    }
-
-    /// Returns the access to an engine without credentials.
-    #[cfg(test)]
-    pub(crate) fn at(url: &str) -> Self {
-        let place = Place::Url(parse_url(url).expect("a URL"));
-        Access { host: url.to_owned(), place, http: HttpClientOptions::default() }
     }
 }
 
 /// The connections to one engine.
-pub(crate) struct Engine {
+pub struct Engine {
     access: Access,
     client: HttpClient,
     /// The URL before the path of a request.
     base: String,
+    answer_bytes_max: usize,
 }
 
 /// The reason why a request has failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Problem {
+#[non_exhaustive]
+pub enum Problem {
     /// The engine has refused the request.
     #[error("the engine says {code}: {message}")]
-    Status { code: u16, message: String },
+    Status {
+        /// The HTTP status.
+        code: u16,
+        /// The reason that the engine gives.
+        message: String,
+    },
     /// There was no valid answer.
     #[error("{0}")]
     NoAnswer(String),
@@ -92,7 +106,7 @@ pub(crate) enum Problem {
 
 impl Problem {
     /// Returns the status code, if the engine sent one.
-    pub(crate) fn code(&self) -> Option<u16> {
+    pub fn code(&self) -> Option<u16> {
         match self {
             Problem::Status { code, .. } => Some(*code),
             _ => None,
@@ -108,7 +122,8 @@ struct Refusal {
 }
 
 impl Engine {
-    pub(crate) fn new(access: &Access) -> Self {
+    /// Creates a client. Connections are opened only when needed.
+    pub fn new(access: &Access) -> Self {
         let (options, base) = match &access.place {
             Place::Socket(path) => (HttpClientOptions::at_socket(path.clone()), "http://docker".to_owned()),
             // Each log has its own connection, so that a reader that waits blocks no other.
@@ -117,18 +132,29 @@ impl Engine {
                 url.to_string().trim_end_matches('/').to_owned(),
             ),
         };
-        Engine { access: access.clone(), client: HttpClient::new(&options), base }
+        Engine {
+            access: access.clone(),
+            client: HttpClient::new(&options),
+            base,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+        }
     }
 
-    pub(crate) fn access(&self) -> &Access {
+    /// Sets the maximum size of the answers that [`Engine::get`] reads.
+    pub fn with_answer_limit(self, answer_bytes_max: usize) -> Self {
+        Engine { answer_bytes_max, ..self }
+    }
+
+    /// Returns the address and the options of the engine.
+    pub fn access(&self) -> &Access {
         &self.access
     }
 
     /// Sends a request and returns the whole answer.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Problem> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Problem> {
         let whole = async {
             let response = self.request(path).await?;
-            read(response, ANSWER_BYTES_MAX).await.map_err(|error| self.no_answer(&error))
+            read(response, self.answer_bytes_max).await.map_err(|error| self.no_answer(&error))
         };
         let body =
             tokio::time::timeout(within, whole).await.unwrap_or_else(|_| Err(self.too_late(within)))?;
@@ -138,7 +164,7 @@ impl Engine {
     }
 
     /// Sends a request and returns the head of the answer. There is no timeout.
-    pub(crate) async fn request(&self, path: &str) -> Result<Response<Incoming>, Problem> {
+    pub async fn request(&self, path: &str) -> Result<Response<Incoming>, Problem> {
         let mut request = Request::new(Bytes::new());
         *request.uri_mut() = format!("{}{path}", self.base)
             .parse()
@@ -155,7 +181,7 @@ impl Engine {
     }
 
     /// Returns the error for an answer that has not come in time.
-    pub(crate) fn too_late(&self, within: Duration) -> Problem {
+    pub fn too_late(&self, within: Duration) -> Problem {
         Problem::NoAnswer(format!("the engine at {} has not answered within {within:?}", self.access.host))
     }
 
@@ -178,7 +204,7 @@ impl Engine {
 }
 
 /// Reads `null`, which Go writes for empty lists and maps, as an empty value.
-pub(crate) fn null_is_empty<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+pub fn null_is_empty<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Default + Deserialize<'de>,
@@ -189,22 +215,15 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloy_config::{Decode, Scope};
 
-    impl Decode for Access {
-        fn decode(body: &mut Body<'_>) -> Self {
-            Access::read(body, HttpClientOptions::default())
-        }
-    }
-
-    fn decode(host: &str) -> Result<Access, String> {
-        crate::testing::decode(&format!("host = {host:?}"), &Scope::default())
+    fn parse(host: &str) -> Result<Access, String> {
+        Access::parse(host, HttpClientOptions::default())
     }
 
     #[test]
     fn a_host_is_a_socket_or_a_url() {
         let check = |host: &str, expected: &str| {
-            let place = decode(host).map(|access| match access.place {
+            let place = parse(host).map(|access| match access.place {
                 Place::Socket(path) => path.display().to_string(),
                 Place::Url(url) => url.to_string(),
             });
@@ -215,7 +234,7 @@ mod tests {
         check("http://proxy:2375/docker/", "http://proxy:2375/docker/");
         check("https://[::1]:2376", "https://[::1]:2376/");
         let refused = |host: &str, expected: &str| {
-            let error = decode(host).unwrap_err();
+            let error = parse(host).unwrap_err();
             assert!(error.contains(expected) && error.contains("unix:///var/run/docker.sock"), "{error}");
         };
         refused("/var/run/docker.sock", "is not the address of an engine");
@@ -231,7 +250,7 @@ mod tests {
         let path = folder.path().join("docker.sock");
         let host = format!("unix://{}", path.display());
         let ask = async || {
-            let engine = Engine::new(&decode(&host).unwrap());
+            let engine = Engine::new(&parse(&host).unwrap());
             engine
                 .get::<serde_json::Value>("/version", Duration::from_secs(60))
                 .await
