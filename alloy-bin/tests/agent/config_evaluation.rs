@@ -275,6 +275,10 @@ fn format_knows_the_verbs_of_go() {
         "string.format(\"%s-%03d|%5.1f|%-3s|%+d|%x|%q|%t|%v|100%%\", \"a\", 7, 2.25, \"b\", 1, 255, \"c\", true, 1)",
         "\"a-007|  2.2|b  |+1|ff|\\\"c\\\"|true|1|100%\"",
     );
+    check(
+        "string.format(\"%e|%x|%#x|%05s|%.3d\", 1500.5, -255, 255, \"ab\", 7)",
+        "\"1.500500e+03|-ff|0xff|000ab|007\"",
+    );
     check("string.format(\"%.2s\", \"abc\")", "\"ab\"");
     check("string.format(\"%s\")", "15: string.format: the format needs more than the 0 values given");
     check("string.format(\"x\", 1)", "20: string.format: the format uses 0 values only");

@@ -3,10 +3,10 @@
 
 use super::capsule::Shared;
 use super::object::Object;
-use super::quantity::{ByteSize, format_duration, parse_duration};
 use super::secret::Secret;
 use super::suggest::did_you_mean;
 use super::value::{Number, Value};
+use super::{ByteSize, format_duration, parse_duration};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

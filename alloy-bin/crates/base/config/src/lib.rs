@@ -19,7 +19,6 @@
 //! | `foreign.rs`     | decodes JSON as if it were part of a configuration                   |
 //! | `shown.rs`       | human-readable arguments and exports, without secrets                |
 //! | `from_value.rs`  | converts a value for a field: the implicit conversions of an assignment |
-//! | `quantity.rs`    | durations and sizes, which are strings in the language               |
 //! | `text.rs`        | decodes the text of small files, with or without a byte-order mark   |
 //! | `yaml.rs`        | reads YAML                                                           |
 //! | `unsupported.rs` | arguments of Alloy that have no effect here, or are refused |
@@ -103,8 +102,8 @@ pub use body::{Body, Decode, asked, check_block, decode_block, decode_statements
 mod from_value;
 pub use from_value::{ConversionError, FromValue};
 
-mod quantity;
-pub use quantity::{ByteSize, format_duration, parse_duration};
+pub use alloy_go_compat::duration::{format_duration, parse_duration};
+pub use alloy_go_compat::size::ByteSize;
 
 mod text;
 pub use text::{decode_text, decode_text_lossy};

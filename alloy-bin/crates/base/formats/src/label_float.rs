@@ -2,7 +2,8 @@
 //! every exposition format.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
+
+use alloy_go_compat::float::push_shortest;
 
 use crate::telemetry::MetricType;
 
@@ -53,23 +54,10 @@ fn is_normal(text: &str) -> bool {
 
 /// Writes a number as OpenMetrics does in `le` and `quantile`: `1.0`, `0.005`, `1e+06`, `+Inf`.
 pub(super) fn write_float(text: &mut String, number: f64) {
-    const WRITES: &str = "a String takes every write";
-    if number.is_nan() {
-        return text.push_str("NaN");
-    } else if number.is_infinite() {
-        return text.push_str(if number > 0.0 { "+Inf" } else { "-Inf" });
-    }
     let start = text.len();
-    write!(text, "{number:e}").expect(WRITES);
-    let at = start + text[start..].find('e').expect("that is how it is written");
-    let exponent: i32 = text[at + 1..].parse().expect("digits follow");
-    // Go's shortest form uses an exponent for numbers from 1e6 on and for numbers below 1e-4.
-    if (-4..6).contains(&exponent) {
-        text.truncate(start);
-        write!(text, "{number:?}").expect(WRITES);
-    } else {
-        text.truncate(at);
-        write!(text, "e{}{:02}", if exponent < 0 { '-' } else { '+' }, exponent.abs()).expect(WRITES);
+    push_shortest(text, number);
+    if number.is_finite() && !text[start..].contains(['.', 'e']) {
+        text.push_str(".0");
     }
 }
 

@@ -1,6 +1,8 @@
 //! Parser for the labels of a stream in push requests: `{app="nginx", path="C:\\x"}`, with names
 //! and strings as in PromQL.
 
+use alloy_go_compat::quote::unescape;
+
 /// Reads the labels. The error is a human-readable text.
 pub(super) fn read_labels(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut reader = Reader { rest: text };
@@ -68,54 +70,20 @@ impl Reader<'_> {
         loop {
             let end = self.rest.find([quote, '\\', '\n']).ok_or(OPEN)?;
             value.extend_from_slice(&self.rest.as_bytes()[..end]);
-            let found = self.rest.as_bytes()[end];
-            self.rest = &self.rest[end + 1..];
+            let escape = &self.rest[end..];
+            let (found, behind) = escape.split_at(1);
+            self.rest = behind;
             match found {
-                b'\\' => self.escape(quote, &mut value)?,
-                b'\n' => return Err(OPEN),
+                "\\" => {
+                    // Only the quote around the text can be escaped.
+                    let is_other_quote = behind.starts_with(['"', '\'']) && !behind.starts_with(quote);
+                    let length = unescape(escape, &mut value).ok().filter(|_| !is_other_quote);
+                    self.rest = &escape[length.ok_or("an escape is not known")?..];
+                }
+                "\n" => return Err(OPEN),
                 _ => return Ok(String::from_utf8_lossy(&value).into_owned()),
             }
         }
-    }
-
-    fn escape(&mut self, quote: char, value: &mut Vec<u8>) -> Result<(), &'static str> {
-        const UNKNOWN: &str = "an escape is not known";
-        let escaped = self.rest.chars().next().ok_or(UNKNOWN)?;
-        let (digits, radix) = match escaped {
-            'x' => (2, 16),
-            'u' => (4, 16),
-            'U' => (8, 16),
-            '0'..='7' => (3, 8),
-            _ => {
-                value.push(match escaped {
-                    'a' => 0x07,
-                    'b' => 0x08,
-                    'f' => 0x0c,
-                    'n' => b'\n',
-                    'r' => b'\r',
-                    't' => b'\t',
-                    'v' => 0x0b,
-                    '\\' => b'\\',
-                    same if same == quote => quote as u8,
-                    _ => return Err(UNKNOWN),
-                });
-                self.rest = &self.rest[1..];
-                return Ok(());
-            }
-        };
-        let start = usize::from(radix == 16);
-        let digits = self.rest.get(start..start + digits).ok_or(UNKNOWN)?;
-        // `from_str_radix` would also accept a sign.
-        let code = digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then_some(digits);
-        let code = code.and_then(|digits| u32::from_str_radix(digits, radix).ok()).ok_or(UNKNOWN)?;
-        self.rest = &self.rest[start + digits.len()..];
-        if matches!(escaped, 'u' | 'U') {
-            let character = char::from_u32(code).ok_or(UNKNOWN)?;
-            value.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-        } else {
-            value.push(u8::try_from(code).map_err(|_| UNKNOWN)?);
-        }
-        Ok(())
     }
 
     fn expect(&mut self, token: char, error: &'static str) -> Result<(), &'static str> {

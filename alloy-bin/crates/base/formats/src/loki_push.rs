@@ -3,8 +3,6 @@
 //! Specification: `logproto` in <https://github.com/grafana/loki/blob/main/pkg/push/push.proto>.
 //! The hash is left out, because the server computes it.
 
-use std::io::Write as _;
-
 use super::protobuf::{
     bytes_field_len, integer_field_len, put_bytes, put_integer, put_message, put_varint, varint_len,
 };
@@ -184,32 +182,7 @@ fn split(timestamp_ns: i64) -> (i64, i64) {
 /// NOTE: U+FFFD is escaped, although Go does not escape it: the parser takes an unescaped one for
 /// invalid UTF-8 and refuses the request.
 fn put_quoted(out: &mut Vec<u8>, value: &str) {
-    out.push(b'"');
-    let mut plain_from = 0;
-    for (at, character) in value.char_indices() {
-        if !(character.is_control() || matches!(character, '"' | '\\' | '\u{fffd}')) {
-            continue;
-        }
-        out.extend_from_slice(&value.as_bytes()[plain_from..at]);
-        plain_from = at + character.len_utf8();
-        match character {
-            '"' => out.extend_from_slice(b"\\\""),
-            '\\' => out.extend_from_slice(b"\\\\"),
-            '\n' => out.extend_from_slice(b"\\n"),
-            '\r' => out.extend_from_slice(b"\\r"),
-            '\t' => out.extend_from_slice(b"\\t"),
-            '\x07' => out.extend_from_slice(b"\\a"),
-            '\x08' => out.extend_from_slice(b"\\b"),
-            '\x0b' => out.extend_from_slice(b"\\v"),
-            '\x0c' => out.extend_from_slice(b"\\f"),
-            ascii if ascii.is_ascii() => {
-                write!(out, "\\x{:02x}", ascii as u32).expect("a Vec takes every write");
-            }
-            other => write!(out, "\\u{:04x}", other as u32).expect("a Vec takes every write"),
-        }
-    }
-    out.extend_from_slice(&value.as_bytes()[plain_from..]);
-    out.push(b'"');
+    alloy_go_compat::quote::put_quoted(out, value, |c| c.is_control() || c == '\u{fffd}');
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@
 //! | `access.rs`, `fields.rs`, `metric.rs` | the fields that paths name |
 //! | `walk.rs`, `statements.rs` | execution on all items of a message |
 //! | `search.rs` | the items for which a condition holds |
-//! | `time_format.rs` | the time formats, for other code that reads times |
+//! | `time.rs` | points in time, and time formats for other code that reads times |
 //!
 //! Invariant: a field that no statement changes stays the bytes that were received, and a message without a
 //! change is not copied.
@@ -46,7 +46,6 @@ mod statements;
 mod syntax;
 mod text;
 mod time;
-mod time_format;
 mod trace_state;
 mod value;
 mod walk;
@@ -55,7 +54,7 @@ pub use context::Context;
 pub use glob::compile_glob;
 pub use problem::{Fault, Problem};
 pub use statements::{Conditions, ErrorMode, Refused, Report, Statements, filter, holds, transform};
-pub use time_format::TimeFormat;
+pub use time::TimeFormat;
 
 #[cfg(test)]
 mod tests;

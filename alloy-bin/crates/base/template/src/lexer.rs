@@ -1,5 +1,7 @@
 //! Splits a template into plain text and actions, and actions into tokens.
 
+use alloy_go_compat::quote::unescape;
+
 use crate::Mistake;
 
 /// A part of a template.
@@ -219,32 +221,8 @@ impl Lexer<'_> {
     }
 
     fn escape(&mut self, bytes: &mut Vec<u8>) -> Result<(), Mistake> {
-        let rest = &self.text[self.at + 1..];
-        let code = |from: usize, digits: usize, radix: u32| {
-            let text = rest.get(from..from + digits)?;
-            let is_number = text.chars().all(|digit| digit.is_digit(radix));
-            is_number.then(|| u32::from_str_radix(text, radix).ok()).flatten()
-        };
-        let kind = rest.chars().next().unwrap_or(' ');
-        let byte = |code: Option<u32>| code.and_then(|code| u8::try_from(code).ok()).map(|byte| vec![byte]);
-        let text = |code: Option<u32>| Some(char::from_u32(code?)?.to_string().into_bytes());
-        let (found, length) = match kind {
-            'a' => (Some(vec![7]), 1),
-            'b' => (Some(vec![8]), 1),
-            'f' => (Some(vec![12]), 1),
-            'n' => (Some(vec![b'\n']), 1),
-            'r' => (Some(vec![b'\r']), 1),
-            't' => (Some(vec![b'\t']), 1),
-            'v' => (Some(vec![11]), 1),
-            '\\' | '"' | '\'' => (Some(vec![kind as u8]), 1),
-            'x' => (byte(code(1, 2, 16)), 3),
-            '0'..='7' => (byte(code(0, 3, 8)), 3),
-            'u' => (text(code(1, 4, 16)), 5),
-            'U' => (text(code(1, 8, 16)), 9),
-            _ => (None, 0),
-        };
-        bytes.extend(found.ok_or_else(|| self.mistake("an escape is not known"))?);
-        self.at += 1 + length;
+        self.at +=
+            unescape(&self.text[self.at..], bytes).map_err(|_| self.mistake("an escape is not known"))?;
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 //! | `lexer.rs` | text -> plain text and the tokens of actions |
 //! | `tree.rs`, `parser.rs` | tokens -> nodes; the errors that a configuration shows |
 //! | `run.rs` | executes the nodes, within limits |
-//! | `value.rs`, `printf.rs` | values, and their text as Go prints it |
+//! | `value.rs` | values, and their text as Go prints it |
 //! | `functions/` | the functions of Go, Sprig and Alloy |
 //!
 //! Source: <https://pkg.go.dev/text/template>, <https://masterminds.github.io/sprig/>.
@@ -27,7 +27,6 @@
 mod functions;
 mod lexer;
 mod parser;
-mod printf;
 mod run;
 mod tree;
 mod value;

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use alloy_go_compat::float::shortest;
+use alloy_go_compat::sprintf::Argument;
+
 /// A value.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value {
@@ -64,7 +67,7 @@ impl Value {
             Value::Nil => "<nil>".to_owned(),
             Value::Bool(value) => value.to_string(),
             Value::Integer(value) => value.to_string(),
-            Value::Float(value) => shortest(*value, EXPONENT_FROM),
+            Value::Float(value) => shortest(*value),
             Value::Text(value) => value.clone(),
             Value::List(values) => {
                 let all: Vec<String> = values.iter().map(Value::printed).collect();
@@ -79,6 +82,22 @@ impl Value {
         }
     }
 
+    /// Returns the value as an argument of `printf`.
+    pub(crate) fn argument(&self) -> Argument<'_> {
+        match self {
+            Value::Nil => Argument::Nil,
+            Value::Bool(value) => Argument::Bool(*value),
+            Value::Integer(value) => Argument::Int(*value),
+            Value::Float(value) => Argument::Float(*value),
+            Value::Text(value) => Argument::Text(value.into()),
+            Value::List(values) => Argument::List(values.iter().map(Value::argument).collect()),
+            Value::Map(values) => {
+                Argument::Map(values.iter().map(|(name, value)| (name.as_str(), value.argument())).collect())
+            }
+            Value::Fields => Argument::Map(Vec::new()),
+        }
+    }
+
     /// Returns the approximate size in memory, which counts as work.
     pub(crate) fn size(&self) -> usize {
         match self {
@@ -88,30 +107,4 @@ impl Value {
             _ => 1,
         }
     }
-}
-
-/// The power of ten from which Go prints a number with an exponent: `1e+06`.
-pub(crate) const EXPONENT_FROM: i32 = 6;
-
-/// Formats a number with the fewest digits that identify it, like Go's `%g`: with an exponent below
-/// 10^-4 and from 10^`exponent_from` on.
-pub(crate) fn shortest(number: f64, exponent_from: i32) -> String {
-    if number.is_nan() {
-        return "NaN".to_owned();
-    }
-    if number.is_infinite() {
-        return if number > 0.0 { "+Inf" } else { "-Inf" }.to_owned();
-    }
-    let scientific = format!("{number:e}");
-    let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    if number == 0.0 || (-4..exponent_from).contains(&exponent) {
-        return number.to_string();
-    }
-    format!("{digits}e{}", signed_exponent(exponent))
-}
-
-/// Formats an exponent like Go: with its sign and at least two digits.
-pub(crate) fn signed_exponent(exponent: i32) -> String {
-    format!("{}{:02}", if exponent < 0 { '-' } else { '+' }, exponent.abs())
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use alloy_component::LogsReceiver;
 use alloy_component::relabel::Rules;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_go_compat::address::is_listen_address;
 use alloy_server::TlsBlock;
 
 use crate::message::{Cisco, Format};
@@ -84,9 +85,7 @@ impl Decode for Listener {
         let format = body.optional("syslog_format", Format::default());
         let protocol = body.optional("protocol", Protocol::default());
         let address: String = body.required("address");
-        if body.has("address")
-            && address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err())
-        {
+        if body.has("address") && !is_listen_address(&address) {
             body.error_at("address", "must be an address with a port, such as \"0.0.0.0:1514\"");
         }
         let tls = body.block_or_empty("tls_config", TlsBlock::read_listener);

@@ -5,15 +5,12 @@
 
 use std::net::IpAddr;
 
-use jiff::Timestamp;
+use alloy_go_compat::time::{MONTHS, year_near};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 use crate::message::{Cisco, Message};
 use crate::rfc5424;
-
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// Parses what follows the priority. `now_ns` determines the year.
 pub(crate) fn parse(text: &str, cisco: Cisco, now_ns: i64) -> Message<'_> {
@@ -71,7 +68,7 @@ fn time(text: &str, now_ns: i64) -> Option<(i64, &str)> {
     }
     let (date, rest) = text.split_at_checked("Oct 11 22:14:15".len())?;
     let number = |from: usize, to: usize| date.get(from..to)?.trim_start().parse::<i8>().ok();
-    let month = MONTHS.iter().position(|month| date.starts_with(month))? + 1;
+    let month = MONTHS.iter().position(|month| date.starts_with(&month[..3]))? + 1;
     let signs = [date.get(3..4)?, date.get(6..7)?, date.get(9..10)?, date.get(12..13)?];
     if signs != [" ", " ", ":", ":"] {
         return None;
@@ -80,22 +77,11 @@ fn time(text: &str, now_ns: i64) -> Option<(i64, &str)> {
     let digits = rest.strip_prefix('.').map_or(0, |rest| rest.bytes().take_while(u8::is_ascii_digit).count());
     let nanosecond = format!("{:0<9.9}", rest.get(1..=digits).unwrap_or_default()).parse().unwrap_or(0);
     let rest = if digits > 0 { &rest[digits + 1..] } else { rest };
-    let year = year(month as i8, now_ns)?;
+    let year = year_near(month as i8, now_ns)?;
     let time = DateTime::new(year, month as i8, day, hour, minute, second, nanosecond).ok()?;
     let time = TimeZone::UTC.to_timestamp(time).ok()?;
     let is_end = rest.is_empty() || rest.starts_with([' ', ':']);
     Some((i64::try_from(time.as_nanosecond()).ok().filter(|_| is_end)?, rest))
-}
-
-/// Returns the year of a time without one: around the turn of the year, it may be another one than
-/// now.
-fn year(month: i8, now_ns: i64) -> Option<i16> {
-    let now = Timestamp::from_nanosecond(now_ns.into()).ok()?.to_zoned(TimeZone::UTC);
-    Some(match (month, now.month()) {
-        (12, 1) => now.year() - 1,
-        (1, 12) => now.year() + 1,
-        _ => now.year(),
-    })
 }
 
 /// Splits off the hostname, unless the first word is the tag or the only one.

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Fanout};
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
+use alloy_go_compat::address::wildcard_addresses;
 use alloy_server::Tls;
 
 use crate::arguments::{Listener, Protocol, Socket};
@@ -109,9 +110,11 @@ async fn listen(
             tracing::info!(component_id = id, %address, ?protocol, tls = port.tls.is_some(), "taking syslog messages");
             open.lock().unwrap_or_else(PoisonError::into_inner)[port.index] = bound.ok();
         };
-        let opened = match protocol {
-            Protocol::Tcp => bind(address, TcpListener::bind).await.map(|tcp| (Some(tcp), None)),
-            Protocol::Udp => bind(address, UdpSocket::bind).await.map(|udp| (None, Some(udp))),
+        let opened = match (protocol, wildcard_addresses(address)) {
+            (Protocol::Tcp, Some(all)) => TcpListener::bind(&all[..]).await.map(|tcp| (Some(tcp), None)),
+            (Protocol::Tcp, None) => TcpListener::bind(address).await.map(|tcp| (Some(tcp), None)),
+            (Protocol::Udp, Some(all)) => UdpSocket::bind(&all[..]).await.map(|udp| (None, Some(udp))),
+            (Protocol::Udp, None) => UdpSocket::bind(address).await.map(|udp| (None, Some(udp))),
         };
         match opened {
             Ok((Some(tcp), _)) => {
@@ -130,21 +133,6 @@ async fn listen(
         }
         let _ = tokio::time::timeout(wait, stop.cancelled()).await;
         wait = (wait * 2).min(RETRY.end);
-    }
-}
-
-/// Opens a port. Without a host, that is on all addresses of the machine.
-async fn bind<S, F: Future<Output = std::io::Result<S>>>(
-    address: &str,
-    open: impl Fn(String) -> F,
-) -> std::io::Result<S> {
-    if !address.starts_with(':') {
-        return open(address.to_owned()).await;
-    }
-    match open(format!("[::]{address}")).await {
-        Ok(socket) => Ok(socket),
-        // A machine may have no IPv6.
-        Err(_) => open(format!("0.0.0.0{address}")).await,
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::otlp::{DebugMetrics, GrpcSettings, HttpSettings, Output, Protocols, Receiver, ReceiverArguments};
 use alloy_config::{Body, Decode};
+use alloy_go_compat::address::is_listen_address;
 use alloy_otlp::ThriftProtocol;
 
 /// The arguments of `otelcol.receiver.jaeger`.
@@ -41,10 +42,10 @@ fn packets(body: &mut Body<'_>, default: &str) -> String {
         ],
     );
     let endpoint: String = body.optional("endpoint", default.to_owned());
-    if endpoint.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
+    if !is_listen_address(&endpoint) {
         body.error_at("endpoint", format!("{endpoint:?} is not an address such as {default:?}"));
     }
-    if endpoint.starts_with(':') { format!("0.0.0.0{endpoint}") } else { endpoint }
+    endpoint
 }
 
 struct Compact(String);

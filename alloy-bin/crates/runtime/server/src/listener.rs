@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alloy_go_compat::address::wildcard_addresses;
 use axum::Router;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -74,9 +75,13 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds `address` (`host:port`; port 0 selects a free port).
+    /// Binds `address` (`host:port`, or `:port` for all addresses of the machine; port 0 selects a free port).
     pub async fn bind(address: &str) -> anyhow::Result<Self> {
-        Ok(Listener { tcp: TcpListener::bind(address).await?, limits: Limits::default() })
+        let tcp = match wildcard_addresses(address) {
+            Some(all) => TcpListener::bind(&all[..]).await?,
+            None => TcpListener::bind(address).await?,
+        };
+        Ok(Listener { tcp, limits: Limits::default() })
     }
 
     /// Takes a port that is bound and does not block.

@@ -102,14 +102,7 @@ impl Listen {
     /// Opens the port. Without a host, it is open on all IPv6 and IPv4 addresses.
     async fn bind(&self) -> anyhow::Result<Listener> {
         let Listen { host, port, .. } = self;
-        match host.as_str() {
-            "" => match Listener::bind(&format!("[::]:{port}")).await {
-                // The machine may have no IPv6.
-                Err(_) => Listener::bind(&format!("0.0.0.0:{port}")).await,
-                listener => listener,
-            },
-            host => Listener::bind(&format!("{host}:{port}")).await,
-        }
+        Listener::bind(&format!("{host}:{port}")).await
     }
 }
 

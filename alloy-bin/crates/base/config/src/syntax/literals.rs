@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use alloy_go_compat::quote::unescape;
+
 /// An error inside a string: its range of bytes, relative to the literal, and the message.
 pub(super) struct BadEscape {
     pub(super) range: Range<usize>,
@@ -38,50 +40,10 @@ pub(super) fn unquote(literal: &str) -> Result<String, BadEscape> {
 /// Appends the character of the escape that begins at `at`. Returns the length of the escape in the
 /// literal.
 fn escape(literal: &str, at: usize, bytes: &mut Vec<u8>) -> Result<usize, BadEscape> {
-    let bad = |length: usize, message: &str| {
-        let end = literal.floor_char_boundary((at + length).min(literal.len()));
-        BadEscape { range: at..end.max(at + 1), message: message.to_owned() }
-    };
-    let Some(kind) = literal[at + 1..].chars().next() else {
-        return Err(bad(1, "unknown escape sequence"));
-    };
-    let simple = match kind {
-        'a' => 0x07,
-        'b' => 0x08,
-        'f' => 0x0c,
-        'n' => b'\n',
-        'r' => b'\r',
-        't' => b'\t',
-        'v' => 0x0b,
-        '\\' | '"' | '\'' => kind as u8,
-        'x' => return number(literal, at + 2, 2, 16, bytes).map(|()| 4).ok_or_else(|| bad(4, HEX)),
-        '0'..='7' => return number(literal, at + 1, 3, 8, bytes).map(|()| 4).ok_or_else(|| bad(4, OCTAL)),
-        'u' => return unicode(literal, at + 2, 4, bytes).map(|()| 6).ok_or_else(|| bad(6, UNICODE)),
-        'U' => return unicode(literal, at + 2, 8, bytes).map(|()| 10).ok_or_else(|| bad(10, UNICODE)),
-        _ => return Err(bad(1 + kind.len_utf8(), "unknown escape sequence")),
-    };
-    bytes.push(simple);
-    Ok(2)
-}
-
-const HEX: &str = "\\x needs two hexadecimal digits";
-const OCTAL: &str = "an octal escape needs three digits up to \\377";
-const UNICODE: &str = "escape is not a Unicode code point";
-
-fn digits(literal: &str, at: usize, count: usize, radix: u32) -> Option<u32> {
-    let digits = literal.get(at..at + count)?;
-    digits.chars().all(|c| c.is_digit(radix)).then(|| u32::from_str_radix(digits, radix).ok())?
-}
-
-fn number(literal: &str, at: usize, count: usize, radix: u32, bytes: &mut Vec<u8>) -> Option<()> {
-    bytes.push(u8::try_from(digits(literal, at, count, radix)?).ok()?);
-    Some(())
-}
-
-fn unicode(literal: &str, at: usize, count: usize, bytes: &mut Vec<u8>) -> Option<()> {
-    let c = char::from_u32(digits(literal, at, count, 16)?)?;
-    bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
-    Some(())
+    unescape(&literal[at..], bytes).map_err(|bad| {
+        let end = literal.floor_char_boundary(at + bad.length);
+        BadEscape { range: at..end, message: bad.message.to_owned() }
+    })
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! Functions of times and durations.
 
+use alloy_go_compat::duration::parse_signed_duration;
+use alloy_go_compat::time::strptime::{self, check_format};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use crate::call::{Function, Parameter, Wants, function, may, need};
-use crate::time::{Time, check_format, parse, parse_duration};
+use crate::time::Time;
 use crate::value::Value;
 
 const TIME: &[Parameter] = &[need("time", Wants::Time)];
@@ -35,7 +37,7 @@ pub(super) const ALL: &[Function] = &[
             |call, scene| {
                 let text = call.text(0, scene)?;
                 let format = call.constant_text(1).unwrap_or_default();
-                Ok(Value::Time(parse(format, &text, &zone(call.constant_text(2), format)?)?))
+                Ok(Value::Time(Time::parse(format, &text, &zone(call.constant_text(2), format)?)?))
             },
         )
     },
@@ -46,7 +48,11 @@ pub(super) const ALL: &[Function] = &[
             &[need("time", Wants::Time), need("format", Wants::ConstantText)],
             |call, scene| {
                 let time = call.time(0, scene)?;
-                Ok(Value::text(time.format(call.constant_text(1).unwrap_or_default())?))
+                Ok(Value::text(strptime::format(
+                    call.constant_text(1).unwrap_or_default(),
+                    time.at,
+                    time.offset,
+                )?))
             },
         )
     },
@@ -89,7 +95,10 @@ pub(super) const ALL: &[Function] = &[
         Ok(Value::Int(call.time(0, scene)?.local().subsec_nanosecond().into()))
     }),
     function("Duration", &[need("duration", Wants::Text)], |call, scene| {
-        Ok(Value::Duration(parse_duration(&call.text(0, scene)?)?))
+        let text = call.text(0, scene)?;
+        let nanos = parse_signed_duration(&text)
+            .ok_or_else(|| format!("{text:?} is not a duration such as \"1h30m\" or \"250ms\""))?;
+        Ok(Value::Duration(nanos))
     }),
     function("Hours", DURATION, |call, scene| {
         Ok(Value::Double(call.duration(0, scene)? as f64 / (3600 * SECOND) as f64))

@@ -65,6 +65,8 @@ fn functions_have_the_results_of_the_collector() {
     check(r#"Int("12") + Int(2.9)"#, "14");
     check(r#"Int("x")"#, r#"error: "x" is no whole number"#);
     check(r#"Len(attributes["m"]["x"])"#, "2");
+    check(r#"Format("%x|%#x|%.3d|%d", [-255, 255, 7, "a"])"#, "-ff|0xff|007|%!d(string=a)");
+    check(r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#, "1721032245");
     check(r#"Format("%03d|%-4s|%.1f", [7, "a", 2.55])"#, "007|a   |2.5");
     check(
         r#"FormatTime(Time("2023-05-06 07:08:09", "%Y-%m-%d %H:%M:%S", "UTC"), "%e %b %Y, %l:%M %P")"#,

@@ -2,9 +2,11 @@
 
 use std::cmp::Ordering;
 
+use alloy_go_compat::sprintf::sprintf;
+
 use super::{Function, MANY, Outcome, Work, integer, plain, text};
 use crate::Value;
-use crate::printf::sprintf;
+use crate::run::TEXT_MAX;
 
 pub(super) static FUNCTIONS: &[Function] = &[
     Function { name: "and", least: 1, most: MANY, work: Work::Until(false) },
@@ -37,7 +39,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
         let texts: Vec<String> = all.iter().map(Value::printed).collect();
         Ok(Value::Text(texts.join(" ") + "\n"))
     }),
-    plain("printf", 1, MANY, |all| sprintf(text(all, 0)?, &all[1..]).map(Value::Text)),
+    plain("printf", 1, MANY, |all| {
+        let arguments: Vec<_> = all[1..].iter().map(Value::argument).collect();
+        sprintf(text(all, 0)?, &arguments, TEXT_MAX).map(Value::Text)
+    }),
     plain("html", 0, MANY, |all| Ok(Value::Text(print(all).chars().map(html).collect()))),
     plain("js", 0, MANY, |all| Ok(Value::Text(print(all).chars().map(javascript).collect()))),
     plain("urlquery", 0, MANY, |all| Ok(Value::Text(print(all).bytes().map(in_query).collect()))),

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use alloy_go_compat::quote;
+
 use super::{Function, MANY, Outcome, check_length, integer, list, plain, printed, text};
 use crate::Value;
-use crate::printf::quoted;
 
 pub(super) static FUNCTIONS: &[Function] = &[
     plain("ToLower", 1, 1, lower),
@@ -71,7 +72,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     plain("indent", 2, 2, |all| indent(all, "")),
     plain("nindent", 2, 2, |all| indent(all, "\n")),
     plain("plural", 3, 3, |all| Ok(Value::text(text(all, usize::from(integer(all, 2)? != 1))?))),
-    plain("quote", 0, MANY, |all| Ok(joined(all, |text| quoted(&text)))),
+    plain("quote", 0, MANY, |all| Ok(joined(all, |text| quote::quote(&text)))),
     plain("squote", 0, MANY, |all| Ok(joined(all, |text| format!("'{text}'")))),
     plain("cat", 0, MANY, |all| Ok(joined(all, |text| text))),
     plain("join", 2, 2, |all| Ok(Value::Text(texts(&all[1]).join(text(all, 0)?)))),

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use alloy_formats::go_json;
+use alloy_go_compat::float::shortest;
 
 /// The format of lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,22 +80,9 @@ impl Line<'_> {
 fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
-        Value::Number(number) => go_float(number.as_f64().unwrap_or_default()),
+        Value::Number(number) => shortest(number.as_f64().unwrap_or_default()),
         other => other.to_string(),
     }
-}
-
-/// Writes a number as Go's `%v` does: shortest, and with an exponent of at least two digits if the
-/// number is at least 10^6 or below 10^-4.
-fn go_float(number: f64) -> String {
-    let text = format!("{number:e}");
-    let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    if number == 0.0 || (-4..6).contains(&exponent) {
-        return number.to_string();
-    }
-    let sign = if exponent < 0 { '-' } else { '+' };
-    format!("{digits}e{sign}{:02}", exponent.abs())
 }
 
 /// Appends `name=value`. Characters that a name cannot have are left out.

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::labels::is_label_name;
 use super::line::{Found, Line, Value};
-use alloy_config::parse_duration;
 use alloy_formats::telemetry::{Labels, Page};
+use alloy_go_compat::duration::parse_signed_duration;
 
 /// One `metric` block.
 #[derive(Debug, Clone, PartialEq)]
@@ -130,8 +130,7 @@ fn number(found: Found<'_>) -> Option<f64> {
         Found::Value(Value::Bool(value)) => Some(f64::from(u8::from(*value))),
         other => {
             let text = other.text()?;
-            let (sign, size) = text.strip_prefix('-').map_or((1.0, &*text), |size| (-1.0, size));
-            text.parse().ok().or_else(|| Some(sign * parse_duration(size)?.as_secs_f64()))
+            text.parse().ok().or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))
         }
     }
 }

@@ -10,7 +10,7 @@
 //! | `json.rs`, `logfmt.rs`, `regex.rs`, `pattern.rs` | text -> extracted values |
 //! | `geoip.rs` | an address -> its place and network |
 //! | `jmespath.rs` | the functions of JMESPath expressions |
-//! | `timestamp.rs`, `go_layout.rs` | extracted text -> the line's time |
+//! | `timestamp.rs` | extracted text -> the line's time |
 //! | `equal_times.rs` | separates lines with the same time |
 //! | `labels.rs` | extracted values -> labels, metadata, tenant |
 //! | `replace.rs`, `template.rs`, `pack.rs` | extracted values -> text |
@@ -38,7 +38,6 @@ mod drop;
 mod edit;
 mod equal_times;
 mod geoip;
-mod go_layout;
 mod jmespath;
 mod join;
 mod json;
@@ -61,10 +60,10 @@ mod template;
 mod timestamp;
 mod truncate;
 
+pub use alloy_go_compat::time::TimeFormat;
 pub use cri::Cri;
 pub use drop::Drop;
 pub use geoip::{GeoDatabase, GeoIp, GeoKind};
-pub use go_layout::TimeFormat;
 pub use join::Multiline;
 pub use json::Json;
 pub use labels::{LabelSource, Mapping, label_name};

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::equal_times::Changes;
-use super::go_layout::RFC3339;
 use super::join::{Blocks, LINE_END};
 use super::label_sets::LabelSets;
 use super::limit::{Taken, Verdict};
@@ -17,6 +16,7 @@ use super::{
     Cri, Limit, Match, Measured, OnDuplicate, OnFailure, Outcome, Pipeline, Stage, cri, docker, truncate,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_go_compat::time::TimeFormat;
 
 /// The state that a step keeps while a batch is processed.
 enum Memory<'p> {
@@ -252,7 +252,7 @@ impl<'p> Run<'p> {
         let mut time = None;
         if let Some(parts) = cri::parse(&line.text) {
             is_partial = parts.is_partial();
-            time = RFC3339.parse(&super::line::text(&parts.time), 0);
+            time = TimeFormat::parse_rfc3339(&super::line::text(&parts.time));
             line.labels = self.sets.with(&line.labels, "stream", parts.stream.name());
             line.text = parts.content.clone();
             if self.pipeline.reads[at] {
@@ -292,7 +292,7 @@ impl<'p> Run<'p> {
     fn docker(&mut self, line: &mut Line<'p>, at: usize) -> Docker {
         let parts = docker::parse(&line.text, &mut self.room);
         let parts = parts.and_then(|parts| {
-            let time = RFC3339.parse(&super::line::text(&parts.time), 0)?;
+            let time = TimeFormat::parse_rfc3339(&super::line::text(&parts.time))?;
             Some((parts, time))
         });
         let Some((parts, time)) = parts else { return self.unusual_docker(line, at) };

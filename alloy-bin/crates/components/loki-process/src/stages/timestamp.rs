@@ -6,7 +6,8 @@
 
 use std::collections::HashMap;
 
-use super::go_layout::TimeFormat;
+use alloy_go_compat::time::TimeFormat;
+
 use super::line::Line;
 
 /// The stage's arguments.

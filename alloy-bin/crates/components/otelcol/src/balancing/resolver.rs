@@ -7,6 +7,7 @@ use tokio::time::timeout;
 #[cfg(feature = "kubernetes")]
 use super::service::Service;
 use alloy_config::{Body, Decode};
+use alloy_go_compat::address::{host_and_port, join_host_port};
 
 /// The block `resolver`.
 #[derive(Debug, Clone, PartialEq)]
@@ -131,13 +132,10 @@ impl Resolver {
 
 /// Adds the usual port to an endpoint that has none.
 fn with_port(host: &str) -> String {
-    let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
-        && (host.matches(':').count() <= 1 || host.contains(']'));
-    match has_port {
-        true => host.to_owned(),
-        false if host.contains(':') && !host.starts_with('[') => format!("[{host}]:4317"),
-        false => format!("{host}:4317"),
+    if host_and_port(host).is_some() {
+        return host.to_owned();
     }
+    join_host_port(host.trim_matches(['[', ']']), 4317)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The operator `container`: the log formats of Docker, containerd and CRI-O, and what the path of a pod's log
 //! file says.
 
-use alloy_process::stages::TimeFormat;
+use alloy_go_compat::time::TimeFormat;
 use serde_json::{Map, Value as Json};
 
 use super::entry::{Entry, Field};

@@ -8,8 +8,8 @@ use serde_json::Value as Json;
 use super::entry::{Entry, Field};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::unhex;
+use alloy_go_compat::time::TimeFormat as GoFormat;
 use alloy_ottl::TimeFormat;
-use alloy_process::stages::TimeFormat as GoFormat;
 
 /// The severities by their names, as numbers of OTLP.
 const SEVERITIES: [&str; 6] = ["trace", "debug", "info", "warn", "error", "fatal"];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value, decode_foreign};
 use alloy_go_compat::regex::go_regex;
-use alloy_process::stages::TimeFormat;
+use alloy_go_compat::time::TimeFormat;
 
 use super::container::{Container, Format as ContainerFormat};
 use super::details::Details;

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ingest::Ingest;
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
+use alloy_go_compat::address::wildcard_addresses;
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp, join_otlp};
 use alloy_server::datagrams;
 
@@ -37,7 +38,11 @@ impl Packets {
     /// Binds the address.
     pub fn bind(endpoint: &str, protocol: ThriftProtocol) -> anyhow::Result<Self> {
         let of = || format!("cannot listen on {endpoint} (UDP)");
-        let socket = std::net::UdpSocket::bind(endpoint).with_context(of)?;
+        let socket = match wildcard_addresses(endpoint) {
+            Some(all) => std::net::UdpSocket::bind(&all[..]),
+            None => std::net::UdpSocket::bind(endpoint),
+        };
+        let socket = socket.with_context(of)?;
         socket.set_nonblocking(true).with_context(of)?;
         let address = socket.local_addr().with_context(of)?;
         Ok(Packets {

@@ -9,6 +9,7 @@ use super::ingest::MEMORY_BYTES;
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::Signal;
+use alloy_go_compat::address::is_listen_address;
 use alloy_server::{Cors, TlsBlock};
 
 /// The format in which clients send data over gRPC.
@@ -178,12 +179,10 @@ fn endpoint(body: &mut Body<'_>, default: &str) -> String {
         "no component here reads the headers of requests, because between a receiver and an exporter is a log",
     );
     let endpoint: String = body.optional("endpoint", default.to_owned());
-    let port = endpoint.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    if !matches!(port, Some(Ok(_))) {
+    if !is_listen_address(&endpoint) {
         body.error_at("endpoint", format!("{endpoint:?} is not an address such as \"0.0.0.0:4317\""));
     }
-    // Without a host, the port is open on all addresses.
-    if endpoint.starts_with(':') { format!("0.0.0.0{endpoint}") } else { endpoint }
+    endpoint
 }
 
 fn auth(body: &mut Body<'_>) -> Option<Arc<Handler>> {

@@ -53,26 +53,9 @@ fn hash(ip: IpAddr) -> f64 {
     f64::from(hash)
 }
 
-/// Splits `HOST:PORT`, where an IPv6 address is in brackets.
-pub(super) fn split(target: &str) -> Option<(&str, u16)> {
-    let (host, port) = target.rsplit_once(':')?;
-    let is_bracketed = host.starts_with('[') && host.ends_with(']');
-    let host = if is_bracketed { &host[1..host.len() - 1] } else { host };
-    (is_bracketed || !host.contains(':')).then_some((host, port.parse().ok()?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_target_has_a_host_and_a_port() {
-        assert_eq!(split("localhost:25"), Some(("localhost", 25)));
-        assert_eq!(split("[::1]:25"), Some(("::1", 25)));
-        for wrong in ["localhost", "::1", "localhost:smtp", "localhost:65536", "::1:25"] {
-            assert_eq!(split(wrong), None, "{wrong}");
-        }
-    }
 
     #[tokio::test]
     async fn the_preferred_version_of_ip_is_taken() {

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Instant;
 
 use alloy_component::http_client::ClientParts;
+use alloy_go_compat::address::host_and_port;
 use anyhow::{Context, anyhow, ensure};
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query};
 use hickory_resolver::proto::rr::{DNSClass, Name, RData, Record, RecordType};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Deserializer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 
-use super::address::{choose, split};
+use super::address::choose;
 use super::connection::{self, Stream, lap};
 use super::figures::{Figures, Gauge};
 use super::modules::{DnsProbe, Pattern, RecordCheck, Transport};
@@ -104,7 +105,7 @@ pub(super) async fn probe(
         figures.set(gauge, 0.0);
     }
     let is_secure = dns.dns_over_tls == Some(true);
-    let (host, port) = split(target).unwrap_or((target, if is_secure { 853 } else { 53 }));
+    let (host, port) = host_and_port(target).unwrap_or((target, if is_secure { 853 } else { 53 }));
     let (ip, seconds) = choose(host, dns.ip(), figures).await?;
     figures.phase(DURATION, "resolve", seconds);
 

@@ -1,11 +1,12 @@
 //! The prober `tcp`: connects, and can hold a dialogue of lines.
 
 use alloy_component::http_client::ClientParts;
+use alloy_go_compat::address::host_and_port;
 use alloy_go_compat::regex::expand;
 use anyhow::{Context, bail};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::address::{choose, split};
+use super::address::choose;
 use super::connection::{self, Stream};
 use super::figures::{FAILED_DUE_TO_REGEX, Figures};
 use super::modules::{Pattern, TcpProbe};
@@ -21,7 +22,7 @@ pub(super) async fn probe(
     figures: &mut Figures,
 ) -> anyhow::Result<()> {
     figures.set(FAILED_DUE_TO_REGEX, 0.0);
-    let (host, port) = split(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
+    let (host, port) = host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;
     let (ip, _) = choose(host, tcp.ip(), figures).await?;
     let stream = connection::tcp((ip, port).into(), tcp.source_ip_address).await?;
     let host = hostname.unwrap_or(host);

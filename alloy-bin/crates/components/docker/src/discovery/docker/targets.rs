@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use alloy_component::Target;
 use alloy_docker_client::null_is_empty;
+use alloy_go_compat::address::join_host_port;
 
 /// The arguments that determine the addresses.
 #[derive(Debug, Clone)]
@@ -122,11 +123,11 @@ pub(super) fn targets(containers: &[Container], networks: &[Network], shape: &Sh
                     labels.set("port_public", port.public_port);
                     labels.set("port_public_ip", &port.ip);
                 }
-                targets.push(labels.at(host_port(&address, port.private_port)));
+                targets.push(labels.at(join_host_port(&address, port.private_port)));
             }
             if ports.is_empty() {
                 let is_host = container.host_config.network_mode == "host";
-                let fallback = || host_port(&address, shape.port);
+                let fallback = || join_host_port(&address, shape.port);
                 targets.push(labels.at(if is_host {
                     shape.host_networking_host.clone()
                 } else {
@@ -205,10 +206,6 @@ impl Labels {
         self.0.insert("__address__".to_owned(), address);
         Target(self.0)
     }
-}
-
-fn host_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]

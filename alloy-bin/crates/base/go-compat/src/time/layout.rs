@@ -4,7 +4,11 @@
 
 use std::sync::LazyLock;
 
+use jiff::civil::Date;
 use jiff::tz::{Offset, TimeZone};
+
+use super::calendar::{offset_of_local, offset_of_name, unix_ns, year_near};
+use super::chunks::{Chunk, chunks, fields};
 
 const SECOND: i128 = 1_000_000_000;
 
@@ -30,72 +34,8 @@ enum Kind {
     },
 }
 
-/// A piece of a layout.
-#[derive(Debug, Clone, PartialEq)]
-enum Chunk {
-    Text(String),
-    LongMonth,
-    Month,
-    NumMonth {
-        padded: bool,
-    },
-    LongWeekday,
-    Weekday,
-    Day {
-        padded: bool,
-    },
-    UnderDay,
-    YearDay {
-        padded: bool,
-    },
-    Hour24,
-    Hour12 {
-        padded: bool,
-    },
-    Minute {
-        padded: bool,
-    },
-    Second {
-        padded: bool,
-    },
-    LongYear,
-    Year,
-    Pm,
-    PmLower,
-    ZoneName,
-    Zone {
-        z: bool,
-        colon: bool,
-        parts: usize,
-    },
-    /// A separator and exactly this many digits.
-    Fraction(usize),
-    /// A separator and any number of digits, or nothing.
-    FractionMaybe,
-}
-
 /// The moment that layouts show.
 const REFERENCE: &str = "Mon Jan 2 15:04:05 MST 2006";
-
-impl Chunk {
-    /// Returns true if the piece is a part of a date or of the time of day. Texts, weekdays, AM/PM,
-    /// zones and fractions alone do not make a time.
-    fn is_of_a_time(&self) -> bool {
-        use Chunk::{Fraction, FractionMaybe, LongWeekday, Pm, PmLower, Text, Weekday, Zone, ZoneName};
-        !matches!(
-            self,
-            Text(_)
-                | LongWeekday
-                | Weekday
-                | Pm
-                | PmLower
-                | ZoneName
-                | Zone { .. }
-                | Fraction(_)
-                | FractionMaybe
-        )
-    }
-}
 
 const NAMED: &[(&str, &str)] = &[
     ("ANSIC", "Mon Jan _2 15:04:05 2006"),
@@ -106,52 +46,23 @@ const NAMED: &[(&str, &str)] = &[
     ("RFC850", "Monday, 02-Jan-06 15:04:05 MST"),
     ("RFC1123", "Mon, 02 Jan 2006 15:04:05 MST"),
     ("RFC1123Z", "Mon, 02 Jan 2006 15:04:05 -0700"),
-    ("RFC3339", "2006-01-02T15:04:05Z07:00"),
-    ("RFC3339Nano", "2006-01-02T15:04:05.999999999Z07:00"),
 ];
 
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-
-/// The values that were read from a text.
-#[derive(Default)]
-struct Fields {
-    year: Option<i64>,
-    month: Option<i64>,
-    day: Option<i64>,
-    year_day: Option<i64>,
-    hour: i64,
-    minute: i64,
-    second: i64,
-    nanosecond: i64,
-    is_pm: Option<bool>,
-    offset_s: Option<i64>,
-    zone_name: Option<String>,
-}
-
-/// The result of [`TimeFormat::rfc3339`], for stages that need it for each line.
-pub(super) static RFC3339: LazyLock<TimeFormat> = LazyLock::new(|| {
-    let (chunks, names) = (chunks(NAMED[9].1), TimeZone::UTC);
-    TimeFormat(Kind::Layout { chunks, zone: None, names, has_year: true, is_rfc3339: true })
+/// The format RFC 3339, whose layout is split once.
+static RFC3339: LazyLock<TimeFormat> = LazyLock::new(|| {
+    let chunks = chunks("2006-01-02T15:04:05.999999999Z07:00");
+    TimeFormat(Kind::Layout { chunks, zone: None, names: TimeZone::UTC, has_year: true, is_rfc3339: true })
 });
 
 impl TimeFormat {
     /// Returns the format RFC 3339, with any number of digits after the second.
     pub fn rfc3339() -> Self {
         RFC3339.clone()
+    }
+
+    /// Parses a text as [`TimeFormat::rfc3339`] does, without a copy of the format.
+    pub fn parse_rfc3339(text: &str) -> Option<i64> {
+        RFC3339.parse(text, 0)
     }
 
     /// Creates the format with that name or, if there is none, with that layout. `location` is the
@@ -200,14 +111,22 @@ impl TimeFormat {
                 if *is_rfc3339 && let Some(time) = rfc3339(text.as_bytes()) {
                     return Some(time);
                 }
-                let mut fields = fields(chunks, text)?;
-                if !has_year {
-                    if fields.year.is_some_and(|year| year != 0) {
-                        return None;
-                    }
-                    fields.year = Some(year_near(fields.month.unwrap_or(1), now_ns)?);
-                }
-                fields.time(zone.as_ref(), names)
+                let fields = fields(chunks, text)?;
+                let year = match fields.year {
+                    Some(year) if *has_year => year,
+                    None | Some(0) if !has_year => year_near(fields.month.unwrap_or(1), now_ns)?,
+                    _ => return None,
+                };
+                let local = fields.local(year)?;
+                let offset = match (fields.offset, fields.zone_name, zone) {
+                    (Some(offset), _, _) => offset,
+                    (None, Some("UTC"), _) | (None, None, None) => Offset::UTC,
+                    // Names of other zones, also `GMT+3`, count as UTC.
+                    (None, Some(name), _) => offset_of_name(names, name, local).unwrap_or(Offset::UTC),
+                    (None, None, Some(zone)) => offset_of_local(zone, local)?,
+                };
+                let of_day_s = seconds_of(local.hour(), local.minute(), local.second());
+                unix_ns(local.date(), of_day_s - offset.seconds(), local.subsec_nanosecond())
             }
         }
     }
@@ -240,152 +159,75 @@ fn unix(text: &str) -> Option<i64> {
     i64::try_from(i128::from(integer(seconds)?) * SECOND + i128::from(nanoseconds)).ok()
 }
 
-fn year_near(month: i64, now_ns: i64) -> Option<i64> {
-    let now = Offset::UTC.to_datetime(jiff::Timestamp::from_nanosecond(now_ns.into()).ok()?);
-    let year = i64::from(now.year());
-    Some(match (month, now.month()) {
-        (12, 1) => year - 1,
-        (1, 12) => year + 1,
-        _ => year,
-    })
-}
-
-/// Parses `2006-01-02T15:04:05.999Z` and no other form.
+/// Parses `2006-01-02T15:04:05.999Z` and no other form. Each line of a container's log begins with it.
 fn rfc3339(text: &[u8]) -> Option<i64> {
-    let digits = |range: std::ops::Range<usize>| -> Option<i64> {
-        text.get(range)?
-            .iter()
-            .try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + i64::from(byte - b'0')))
-    };
-    let is = |at: usize, byte: u8| text.get(at) == Some(&byte);
-    if !(is(4, b'-') && is(7, b'-') && is(10, b'T') && is(13, b':') && is(16, b':')) {
+    let (head, mut rest) = text.split_first_chunk::<19>()?;
+    if [head[4], head[7], head[10], head[13], head[16]] != *b"--T::" {
         return None;
     }
-    let mut at = 19;
     let mut nanosecond = 0;
-    if is(at, b'.') {
-        let count = text[at + 1..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        if count == 0 || count > 9 {
+    if let [b'.', digits @ ..] = rest {
+        let mut count = 0;
+        for place in 0..9 {
+            nanosecond *= 10;
+            if let Some(digit @ b'0'..=b'9') = digits.get(place).filter(|_| count == place) {
+                nanosecond += i32::from(digit - b'0');
+                count += 1;
+            }
+        }
+        if count == 0 {
             return None;
         }
-        nanosecond = digits(at + 1..at + 1 + count)? * 10i64.pow(9 - count as u32);
-        at += 1 + count;
+        rest = &digits[count..];
     }
-    let offset_s = match text.get(at..)? {
+    let offset_s = match rest {
         b"Z" => 0,
         [sign @ (b'+' | b'-'), _, _, b':', _, _] => {
-            let (hours, minutes) = (digits(at + 1..at + 3)?, digits(at + 4..at + 6)?);
-            if hours > 24 || minutes >= 60 {
-                return None;
-            }
-            (hours * 3600 + minutes * 60) * if *sign == b'-' { -1 } else { 1 }
+            let size = seconds_of(two_digits(rest, 1, 24)?, two_digits(rest, 4, 59)?, 0);
+            if *sign == b'-' { -size } else { size }
         }
         _ => return None,
     };
-    let (year, month, day) = (digits(0..4)?, digits(5..7)?, digits(8..10)?);
-    let (hour, minute, second) = (digits(11..13)?, digits(14..16)?, digits(17..19)?);
-    if hour > 23 || minute > 59 || second > 59 || !(1..=12).contains(&month) {
-        return None;
-    }
-    if day < 1 || day > days_in(year, month) {
-        return None;
-    }
-    nanoseconds(days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second - offset_s, nanosecond)
+    let year = i16::from(two_digits(head, 0, 99)?) * 100 + i16::from(two_digits(head, 2, 99)?);
+    let date = Date::new(year, two_digits(head, 5, 12)?, two_digits(head, 8, 31)?).ok()?;
+    let of_day_s =
+        seconds_of(two_digits(head, 11, 23)?, two_digits(head, 14, 59)?, two_digits(head, 17, 59)?);
+    unix_ns(date, of_day_s - offset_s, nanosecond)
 }
 
-fn nanoseconds(seconds: i64, nanosecond: i64) -> Option<i64> {
-    i64::try_from(i128::from(seconds) * SECOND + i128::from(nanosecond)).ok()
+fn two_digits(text: &[u8], at: usize, most: u8) -> Option<i8> {
+    let tens = text[at].wrapping_sub(b'0');
+    let ones = text[at + 1].wrapping_sub(b'0');
+    (tens < 10 && ones < 10 && tens * 10 + ones <= most).then(|| (tens * 10 + ones) as i8)
 }
 
-fn days_in(year: i64, month: i64) -> i64 {
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 => 28 + i64::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+fn seconds_of(hours: i8, minutes: i8, seconds: i8) -> i32 {
+    i32::from(hours) * 3600 + i32::from(minutes) * 60 + i32::from(seconds)
 }
-
-/// Returns the days since the Unix epoch:
-/// <https://howardhinnant.github.io/date_algorithms.html#days_from_civil>.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
-}
-
-impl Fields {
-    fn time(self, zone: Option<&TimeZone>, names: &TimeZone) -> Option<i64> {
-        let year = self.year.unwrap_or(0);
-        let hour = match self.is_pm {
-            Some(true) if self.hour < 12 => self.hour + 12,
-            Some(false) if self.hour == 12 => 0,
-            _ => self.hour,
-        };
-        let (month, day) = match self.year_day {
-            Some(year_day) => {
-                let of_year_day = day_of_year(year, year_day)?;
-                let is_same = |said: Option<i64>, is: i64| said.is_none_or(|said| said == is);
-                if !is_same(self.month, of_year_day.0) || !is_same(self.day, of_year_day.1) {
-                    return None;
-                }
-                of_year_day
-            }
-            None => (self.month.unwrap_or(1), self.day.unwrap_or(1)),
-        };
-        if day < 1 || day > days_in(year, month) {
-            return None;
-        }
-        let seconds = days(year, month, day) * 86_400 + hour * 3600 + self.minute * 60 + self.second;
-        let offset_s = match (self.offset_s, self.zone_name.as_deref(), zone) {
-            (Some(offset_s), _, _) => offset_s,
-            (None, Some("UTC"), _) => 0,
-            (None, Some(name), _) => offset_of_name(names, name, seconds).unwrap_or(0),
-            // As in Go, this decides between two possible moments if a local time exists twice or
-            // not at all.
-            (None, None, Some(zone)) => offset_at(zone, seconds - offset_at(zone, seconds)?)?,
-            (None, None, None) => 0,
-        };
-        nanoseconds(seconds - offset_s, self.nanosecond)
-    }
-}
-
-fn offset_at(zone: &TimeZone, seconds: i64) -> Option<i64> {
-    let time = jiff::Timestamp::from_second(seconds).ok()?;
-    Some(i64::from(zone.to_offset(time).seconds()))
-}
-
-/// Returns the offset for which the zone uses this abbreviation, at that time or in the other half
-/// of the year. Names of other zones, also `GMT+3`, count as UTC.
-fn offset_of_name(zone: &TimeZone, name: &str, seconds: i64) -> Option<i64> {
-    const HALF_YEAR: i64 = 182 * 86_400;
-    [0, -HALF_YEAR, HALF_YEAR].into_iter().find_map(|distance| {
-        let time = jiff::Timestamp::from_second(seconds + distance).ok()?;
-        let info = zone.to_offset_info(time);
-        (info.abbreviation() == name).then(|| i64::from(info.offset().seconds()))
-    })
-}
-
-fn day_of_year(year: i64, year_day: i64) -> Option<(i64, i64)> {
-    let mut rest = year_day;
-    for month in 1..=12 {
-        let days = days_in(year, month);
-        if rest <= days {
-            return (rest >= 1).then_some((month, rest));
-        }
-        rest -= days;
-    }
-    None
-}
-
-mod chunks;
-use chunks::{chunks, fields};
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tables;
+
+    /// A row has a layout, a location, a text, and its time unless Go refuses it.
+    #[test]
+    fn layouts_are_read_as_in_go() {
+        let table = include_str!("../../fixtures/layout.jsonl");
+        tables::check(table, |(layout, location, text, go): (String, String, String, Option<i64>)| {
+            (TimeFormat::seen_from(TimeZone::UTC, &layout, Some(&location)).unwrap().parse(&text, 0), go)
+        });
+    }
+
+    #[test]
+    fn some_times_differ_from_go_on_purpose() {
+        // 64 bits of nanoseconds reach from 1677 to 2262.
+        assert_eq!(TimeFormat::parse_rfc3339("1677-01-01T00:00:00Z"), None);
+        assert_eq!(TimeFormat::parse_rfc3339("2263-01-01T00:00:00Z"), None);
+        // Go accepts a sign in place of the first digit of a short year and of a fraction.
+        assert_eq!(TimeFormat::new("06", None).unwrap().parse("+5", 0), None);
+        assert_eq!(TimeFormat::new("2006 05.000", None).unwrap().parse("2024 01.+25", 0), None);
+    }
 
     #[test]
     fn texts_are_read_as_go_reads_them() {
@@ -440,6 +282,7 @@ mod tests {
         let named = "2006-01-02 15:04:05 MST";
         check(named, None, "2026-01-05 12:00:00 EST", "2026-01-05T17:00:00Z");
         check(named, None, "2026-07-05 12:00:00 EDT", "2026-07-05T16:00:00Z");
+        check(named, None, "2012-11-04 02:32:27 EST", "2012-11-04T07:32:27Z");
         check(named, None, "2026-01-05 12:00:00 CET", "2026-01-05T12:00:00Z");
         check(named, Some("Europe/Berlin"), "2026-01-05 12:00:00 CET", "2026-01-05T11:00:00Z");
         check("UnixDate", None, "Mon Jan  5 12:00:00 EST 2026", "2026-01-05T17:00:00Z");

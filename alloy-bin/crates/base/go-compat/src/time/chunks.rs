@@ -1,6 +1,72 @@
 //! The pieces of a layout, and how each of them is parsed.
 
-use super::{Chunk, Fields, MONTHS, WEEKDAYS};
+use jiff::tz::Offset;
+
+use super::calendar::{Fields, Length, MONTHS, WEEKDAYS, fraction, name, nanosecond};
+
+/// A piece of a layout.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Chunk {
+    Text(String),
+    LongMonth,
+    Month,
+    NumMonth {
+        padded: bool,
+    },
+    LongWeekday,
+    Weekday,
+    Day {
+        padded: bool,
+    },
+    UnderDay,
+    YearDay {
+        padded: bool,
+    },
+    Hour24,
+    Hour12 {
+        padded: bool,
+    },
+    Minute {
+        padded: bool,
+    },
+    Second {
+        padded: bool,
+    },
+    LongYear,
+    Year,
+    Pm,
+    PmLower,
+    ZoneName,
+    Zone {
+        z: bool,
+        colon: bool,
+        parts: usize,
+    },
+    /// A separator and exactly this many digits.
+    Fraction(usize),
+    /// A separator and any number of digits, or nothing.
+    FractionMaybe,
+}
+
+impl Chunk {
+    /// Returns true if the piece is a part of a date or of the time of day. Texts, weekdays, AM/PM,
+    /// zones and fractions alone do not make a time.
+    pub(super) fn is_of_a_time(&self) -> bool {
+        use Chunk::{Fraction, FractionMaybe, LongWeekday, Pm, PmLower, Text, Weekday, Zone, ZoneName};
+        !matches!(
+            self,
+            Text(_)
+                | LongWeekday
+                | Weekday
+                | Pm
+                | PmLower
+                | ZoneName
+                | Zone { .. }
+                | Fraction(_)
+                | FractionMaybe
+        )
+    }
+}
 
 /// The pieces that a layout may contain. If several match, the first one counts.
 const PIECES: &[(&str, Chunk)] = &[
@@ -83,7 +149,7 @@ fn piece(rest: &str) -> Option<(usize, Chunk)> {
 }
 
 /// Parses a text that has the form of the layout.
-pub(super) fn fields(chunks: &[Chunk], text: &str) -> Option<Fields> {
+pub(super) fn fields<'t>(chunks: &[Chunk], text: &'t str) -> Option<Fields<'t>> {
     let mut fields = Fields::default();
     let mut rest = text;
     for (index, chunk) in chunks.iter().enumerate() {
@@ -92,7 +158,7 @@ pub(super) fn fields(chunks: &[Chunk], text: &str) -> Option<Fields> {
     rest.is_empty().then_some(fields)
 }
 
-fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fields) -> Option<&'t str> {
+fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fields<'t>) -> Option<&'t str> {
     match chunk {
         Chunk::Text(expected) => skip(text, expected),
         Chunk::LongYear => {
@@ -105,10 +171,14 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
             fields.year = Some(if year >= 69 { year + 1900 } else { year + 2000 });
             Some(rest)
         }
-        Chunk::LongMonth => named(text, &MONTHS, usize::MAX, |month| fields.month = Some(month as i64 + 1)),
-        Chunk::Month => named(text, &MONTHS, 3, |month| fields.month = Some(month as i64 + 1)),
-        Chunk::LongWeekday => named(text, &WEEKDAYS, usize::MAX, |_| ()),
-        Chunk::Weekday => named(text, &WEEKDAYS, 3, |_| ()),
+        Chunk::LongMonth | Chunk::Month => {
+            let length = if *chunk == Chunk::Month { Length::ThreeLetters } else { Length::Whole };
+            let (month, rest) = name(text, &MONTHS, length)?;
+            fields.month = Some(month);
+            Some(rest)
+        }
+        Chunk::LongWeekday => Some(name(text, &WEEKDAYS, Length::Whole)?.1),
+        Chunk::Weekday => Some(name(text, &WEEKDAYS, Length::ThreeLetters)?.1),
         Chunk::NumMonth { padded } => number(text, *padded, 1..=12, |month| fields.month = Some(month)),
         Chunk::Day { padded } => number(text, *padded, 0..=99, |day| fields.day = Some(day)),
         Chunk::UnderDay => {
@@ -117,7 +187,9 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
         }
         Chunk::YearDay { padded } => {
             let blanks = if *padded { 0 } else { text.bytes().take(2).take_while(|b| *b == b' ').count() };
-            let (day, rest) = fixed(&text[blanks..], 3 - blanks)?;
+            let text = &text[blanks..];
+            let count = if *padded { 3 } else { text.bytes().take(3).take_while(u8::is_ascii_digit).count() };
+            let (day, rest) = fixed(text, count)?;
             fields.year_day = Some(day);
             Some(rest)
         }
@@ -128,7 +200,7 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
             let rest = number(text, *padded, 0..=59, |second| fields.second = second)?;
             // A fraction may follow even if the layout has none.
             let is_said = matches!(next, Some(Chunk::Fraction(_) | Chunk::FractionMaybe));
-            if is_said { Some(rest) } else { Some(fraction_maybe(rest, fields)) }
+            if is_said { Some(rest) } else { Some(fraction(rest, fields)) }
         }
         Chunk::Pm | Chunk::PmLower => {
             let (pm, am) = if *chunk == Chunk::Pm { ("PM", "AM") } else { ("pm", "am") };
@@ -139,11 +211,12 @@ fn read<'t>(chunk: &Chunk, next: Option<&Chunk>, text: &'t str, fields: &mut Fie
         Chunk::Zone { z, colon, parts } => zone(text, (*z, *colon, *parts), fields),
         Chunk::Fraction(count) => {
             let digits = text.strip_prefix(['.', ','])?;
-            let (_, rest) = fixed(digits, *count)?;
-            fields.nanosecond = nanosecond(&digits[..*count]);
+            let (digits, rest) = digits.split_at_checked(*count)?;
+            fields.nanosecond =
+                digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| nanosecond(digits))?;
             Some(rest)
         }
-        Chunk::FractionMaybe => Some(fraction_maybe(text, fields)),
+        Chunk::FractionMaybe => Some(fraction(text, fields)),
     }
 }
 
@@ -166,7 +239,8 @@ fn skip<'t>(mut text: &'t str, expected: &str) -> Option<&'t str> {
     Some(text)
 }
 
-fn fixed(text: &str, count: usize) -> Option<(i64, &str)> {
+/// Parses a number of exactly `count` digits, which are at most four.
+fn fixed(text: &str, count: usize) -> Option<(i16, &str)> {
     let digits = text.get(..count).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
     Some((digits.parse().ok()?, &text[count..]))
 }
@@ -175,45 +249,22 @@ fn fixed(text: &str, count: usize) -> Option<(i64, &str)> {
 fn number(
     text: &str,
     padded: bool,
-    range: std::ops::RangeInclusive<i64>,
-    set: impl FnOnce(i64),
+    range: std::ops::RangeInclusive<i16>,
+    set: impl FnOnce(i8),
 ) -> Option<&str> {
     let found = fixed(text, 2).or_else(|| if padded { None } else { fixed(text, 1) });
     let (value, rest) = found.filter(|(value, _)| range.contains(value))?;
-    set(value);
+    set(value as i8);
     Some(rest)
 }
 
-/// Parses a name in upper or lower case. Only the first `letters` letters of each name count.
-fn named<'t>(text: &'t str, names: &[&str], letters: usize, set: impl FnOnce(usize)) -> Option<&'t str> {
-    let (index, length) = names.iter().enumerate().find_map(|(index, name)| {
-        let name = &name[..name.len().min(letters)];
-        let is_it = text.get(..name.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(name));
-        is_it.then_some((index, name.len()))
-    })?;
-    set(index);
-    Some(&text[length..])
-}
-
-fn fraction_maybe<'t>(text: &'t str, fields: &mut Fields) -> &'t str {
-    let Some(digits) = text.strip_prefix(['.', ',']) else { return text };
-    let count = digits.bytes().take_while(u8::is_ascii_digit).count();
-    if count == 0 {
-        return text;
-    }
-    fields.nanosecond = nanosecond(&digits[..count]);
-    &digits[count..]
-}
-
-/// Converts the digits of a fraction to nanoseconds. Only the first nine digits count.
-fn nanosecond(digits: &str) -> i64 {
-    let nine = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
-    nine.fold(0, |number, digit| number * 10 + i64::from(digit - b'0'))
-}
-
-fn zone<'t>(text: &'t str, (z, colon, parts): (bool, bool, usize), fields: &mut Fields) -> Option<&'t str> {
+fn zone<'t>(
+    text: &'t str,
+    (z, colon, parts): (bool, bool, usize),
+    fields: &mut Fields<'t>,
+) -> Option<&'t str> {
     if z && let Some(rest) = text.strip_prefix('Z') {
-        fields.offset_s = Some(0);
+        fields.offset = Some(Offset::UTC);
         return Some(rest);
     }
     let sign = match text.bytes().next()? {
@@ -228,20 +279,20 @@ fn zone<'t>(text: &'t str, (z, colon, parts): (bool, bool, usize), fields: &mut 
             rest = rest.strip_prefix(':')?;
         }
         let (value, behind) = fixed(rest, 2)?;
-        if value > if part == 0 { 24 } else { 59 } {
+        if value > if part == 0 { 24 } else { 60 } {
             return None;
         }
-        offset_s += value * unit;
+        offset_s += i32::from(value) * unit;
         rest = behind;
     }
-    fields.offset_s = Some(sign * offset_s);
+    fields.offset = Some(Offset::from_seconds(sign * offset_s).ok()?);
     Some(rest)
 }
 
 /// Parses the abbreviation of a zone: three or four capital letters, `GMT` with hours, or `+03`.
-fn zone_name<'t>(text: &'t str, fields: &mut Fields) -> Option<&'t str> {
+fn zone_name<'t>(text: &'t str, fields: &mut Fields<'t>) -> Option<&'t str> {
     if let Some(rest) = text.strip_prefix("UTC") {
-        fields.zone_name = Some("UTC".to_owned());
+        fields.zone_name = Some("UTC");
         return Some(rest);
     }
     let signed = |text: &str| -> Option<usize> {
@@ -253,12 +304,12 @@ fn zone_name<'t>(text: &'t str, fields: &mut Fields) -> Option<&'t str> {
     let length = match capitals {
         _ if text.starts_with("ChST") || text.starts_with("MeST") => 4,
         _ if text.starts_with("GMT") => 3 + signed(&text[3..]).unwrap_or(0),
-        0 => signed(text).filter(|length| *length == 3)?,
+        0 => signed(text).filter(|_| text.len() >= 3)?,
         3 => 3,
         4 if text.as_bytes()[3] == b'T' || text.starts_with("WITA") => 4,
         5 if text.as_bytes()[4] == b'T' => 5,
         _ => return None,
     };
-    fields.zone_name = Some(text[..length].to_owned());
+    fields.zone_name = Some(&text[..length]);
     Some(&text[length..])
 }
