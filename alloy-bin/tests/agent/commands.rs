@@ -122,9 +122,9 @@ fn validate_says_of_each_configuration_whether_it_would_run() {
     assert_eq!(world.run("validate").0, 2);
 }
 
-/// What stands in Alloy's documentation of these components, in its style, runs here unchanged.
+/// Configurations with the arguments and blocks that Alloy documents run here unchanged.
 #[test]
-fn configurations_like_those_of_alloys_documentation_are_valid() {
+fn configurations_for_alloy_are_valid() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/alloy");
     let mut names: Vec<String> = std::fs::read_dir(&folder)
         .expect("the fixtures")

@@ -1,4 +1,4 @@
-//! Every component of the registry is in a configuration like those of Alloy's documentation, `fixtures/alloy/NAME.alloy`,
+//! Every component of the registry is in a configuration that uses it as Alloy's users do, `fixtures/alloy/NAME.alloy`,
 //! and can be made of it. While it is made, debug builds compare what it exports with what its `EXPORTS` say.
 
 use std::path::Path;
@@ -14,7 +14,7 @@ const DATA: &str =
     r#"{"data": {"url": "http://mimir:9009/api/v1/push", "username": "me", "password": "cGFzcw=="}}"#;
 
 #[tokio::test]
-async fn every_component_is_made_of_what_alloys_documentation_shows() {
+async fn every_component_is_made_of_a_configuration_for_alloy() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/alloy");
     for registration in registrations() {
         let name = registration.name();

@@ -303,7 +303,8 @@ struct Line {
     metadata: BTreeMap<String, String>,
 }
 
-/// The expected results come from Promtail 3.5's own code: `fixtures/stages/generate.go`.
+/// The expected results come from Promtail 3.5's own code: `fixtures/stages/generate.go`. Names, addresses and times in some
+/// lines were replaced after its last run, in the cases and in the results alike.
 #[test]
 fn stages_make_of_lines_what_promtail_makes_of_them() {
     use alloy_formats::telemetry::{Labels, LogEntry, LogStream};
