@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::labels::{Labels, join};
+use super::labels::Labels;
 use super::objects::{Address, Endpoint, EndpointSlice, Endpoints, Pod, Port, Reference};
 use super::roles::{containers, pod_labels, service_labels, set_container, set_port};
 use super::sources::Sources;
 use alloy_component::Target;
+use alloy_go_compat::address::join_host_port;
 
 /// The label that contains the name of a slice's service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -53,7 +54,7 @@ impl Sources {
                         Some(&port.protocol),
                         &mut seen,
                     );
-                    targets.push(labels.at(join(&address.ip, number)));
+                    targets.push(labels.at(join_host_port(&address.ip, number)));
                 }
             }
         }
@@ -80,8 +81,10 @@ impl Sources {
                         _ => self.attach_node(&mut labels, &endpoint.node_name),
                     }
                     self.join_pod(&mut labels, endpoint.target_ref.as_ref(), port.port, None, &mut seen);
-                    targets
-                        .push(labels.at(port.port.map_or(address.to_string(), |port| join(address, port))));
+                    targets.push(
+                        labels
+                            .at(port.port.map_or(address.to_string(), |port| join_host_port(address, port))),
+                    );
                 }
             }
         }
@@ -130,7 +133,7 @@ fn other_ports(group: &Labels, seen: Seen, targets: &mut Vec<Target>) {
                 let mut labels = group.and(&pod_labels(pod));
                 set_container(&mut labels, container, is_init);
                 set_port(&mut labels, port, &port.protocol);
-                targets.push(labels.at(join(&pod.status.pod_ip, port.container_port)));
+                targets.push(labels.at(join_host_port(&pod.status.pod_ip, port.container_port)));
             }
         }
     }

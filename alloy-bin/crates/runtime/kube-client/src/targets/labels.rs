@@ -74,8 +74,3 @@ impl Labels {
 pub fn sanitized(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }
-
-/// Joins a host and a port in the same way as Go.
-pub(super) fn join(host: &str, port: u32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}

@@ -1,9 +1,10 @@
 //! Converts pods, nodes, services and ingresses to targets, as in Prometheus.
 
-use super::labels::{Labels, join, sanitized};
+use super::labels::{Labels, sanitized};
 use super::objects::{Container, ContainerPort, ContainerStatus, Ingress, Node, Pod, Service};
 use super::sources::Sources;
 use alloy_component::Target;
+use alloy_go_compat::address::join_host_port;
 
 /// The types of a node's addresses, by priority. The first type that the node has is used.
 const NODE_ADDRESSES: [&str; 6] =
@@ -37,7 +38,7 @@ impl Sources {
             for port in &container.ports {
                 let mut labels = labels.clone();
                 set_port(&mut labels, port, &port.protocol);
-                targets.push(labels.at(join(&pod.status.pod_ip, port.container_port)));
+                targets.push(labels.at(join_host_port(&pod.status.pod_ip, port.container_port)));
             }
         }
         targets
@@ -67,7 +68,7 @@ impl Sources {
             labels.set("service_port_name", &*port.name);
             labels.set("service_port_number", number.to_string());
             labels.set("service_port_protocol", &*port.protocol);
-            labels.at(join(&format!("{}.{}.svc", meta.name, meta.namespace), number))
+            labels.at(join_host_port(&format!("{}.{}.svc", meta.name, meta.namespace), number))
         };
         spec.ports.iter().map(target).collect()
     }
@@ -133,7 +134,7 @@ fn kubelet(node: &Node) -> Option<Target> {
     for address in addresses.iter().rev() {
         labels.set(&format!("node_address_{}", sanitized(&address.r#type)), &*address.address);
     }
-    Some(labels.at(join(&address.address, node.status.daemon_endpoints.kubelet_endpoint.port)))
+    Some(labels.at(join_host_port(&address.address, node.status.daemon_endpoints.kubelet_endpoint.port)))
 }
 
 pub(super) fn pod_labels(pod: &Pod) -> Labels {
