@@ -41,8 +41,8 @@ const NEWER: &[&str] = &[
     "node_network_receive_nohandler_total",
 ];
 
-/// A family's help and type.
-type Families = BTreeMap<String, (String, String)>;
+/// The type of each family. Help texts are not compared: ours are our own.
+type Families = BTreeMap<String, String>;
 /// A series' name and labels, empty ones left out, and its value.
 type Series = BTreeMap<(String, BTreeMap<String, String>), f64>;
 
@@ -51,11 +51,8 @@ fn read(page: &str) -> (Families, Series) {
     let is_apart = |name: &str| APART.iter().any(|prefix| name.starts_with(prefix));
     parse_text(page.as_bytes(), TextFormat::Prometheus, &mut |item| match item {
         Item::Metadata(name, _) if is_apart(name) => {}
-        Item::Metadata(name, Statement::Help(help)) => {
-            families.entry(name.to_owned()).or_default().0 = help.into_owned()
-        }
         Item::Metadata(name, Statement::Type(kind)) => {
-            families.entry(name.to_owned()).or_default().1 = format!("{kind:?}")
+            families.insert(name.to_owned(), format!("{kind:?}"));
         }
         Item::Metadata(..) => {}
         Item::Series(one) if is_apart(one.name) => {}
@@ -273,7 +270,7 @@ fn this_machine_looks_the_same_to_both() {
         let (_, later) = read(&after);
         let (families, earlier) = read(&before);
         let grows =
-            |name: &str| families.get(name).is_some_and(|(_, kind)| kind == "Counter" || kind == "Unknown");
+            |name: &str| families.get(name).is_some_and(|kind| kind == "Counter" || kind == "Unknown");
         let moved: Vec<_> = earlier
             .iter()
             .filter(|(key, value)| later.get(*key).is_none_or(|later| !nearly(**value, *later)))

@@ -41,12 +41,10 @@ mod storage;
 /// The interval between two measurements of the containers' folders, the same as in cAdvisor.
 const MEASURE_EVERY: Duration = Duration::from_secs(60);
 
-const LAST_SEEN: Metric = gauge("container_last_seen", "Last time a container was seen by the exporter");
-const HEALTH: Metric = gauge("container_health_state", "The result of the container's health check");
-const MADE: Metric =
-    gauge("container_start_time_seconds", "Start time of the container since unix epoch in seconds.");
-const FAILED: Metric =
-    gauge("container_scrape_error", "1 if there was an error while getting container metrics, 0 otherwise");
+const LAST_SEEN: Metric = gauge("container_last_seen", "Unix time at which the container was last found.");
+const HEALTH: Metric = gauge("container_health_state", "1 if the container is healthy, 0 if it is not.");
+const MADE: Metric = gauge("container_start_time_seconds", "Unix time at which the container started.");
+const FAILED: Metric = gauge("container_scrape_error", "1 if the containers could not be read.");
 
 /// The running component.
 pub struct ExporterCadvisor {

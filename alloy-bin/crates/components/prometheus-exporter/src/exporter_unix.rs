@@ -82,8 +82,9 @@ impl Host {
     /// Runs all collectors. If one fails, the samples that it has already written are kept.
     fn page(&self) -> String {
         let duration =
-            gauge("node_scrape_collector_duration_seconds", "node_exporter: Duration of a collector scrape.");
-        let success = gauge("node_scrape_collector_success", "node_exporter: Whether a collector succeeded.");
+            gauge("node_scrape_collector_duration_seconds", "Seconds that the collector has taken.");
+        let success =
+            gauge("node_scrape_collector_success", "1 if the collector has worked, 0 if it has failed.");
         let mut page = Page::default();
         for collector in &self.arguments.collectors {
             let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! `stage.cri`: `2016-10-06T00:17:09.669794202Z stdout F text`, the format of the container
+//! `stage.cri`: `2025-03-09T07:15:42.316020754Z stdout F text`, the format of the container
 //! runtimes of Kubernetes. The parts (`P`) of a line that was too long for the runtime are joined
 //! with its last part (`F`). More tags may follow the first one after colons. A line without tags
 //! is complete.

@@ -9,13 +9,10 @@ use anyhow::{Context, bail};
 use super::figures::{Figures, Gauge};
 use super::modules::IpChoice;
 
-const IP_PROTOCOL: Gauge = ("probe_ip_protocol", "Specifies whether probe ip protocol is IP4 or IP6");
+const IP_PROTOCOL: Gauge = ("probe_ip_protocol", "The version of IP that the probe has used: 4 or 6.");
 const LOOKUP_TIME: Gauge =
-    ("probe_dns_lookup_time_seconds", "Returns the time taken for probe dns lookup in seconds");
-const ADDRESS_HASH: Gauge = (
-    "probe_ip_addr_hash",
-    "Specifies the hash of IP address. It's useful to detect if the IP address changes.",
-);
+    ("probe_dns_lookup_time_seconds", "Seconds that resolving the target's name has taken.");
+const ADDRESS_HASH: Gauge = ("probe_ip_addr_hash", "A number that changes when the target's address does.");
 
 /// Looks up the host. Returns its address, and the seconds that the lookup took.
 pub(super) async fn choose(

@@ -14,11 +14,14 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 use super::figures::{Figures, Gauge};
 
 pub(super) const EARLIEST_EXPIRY: Gauge =
-    ("probe_ssl_earliest_cert_expiry", "Returns last SSL chain expiry in unixtime");
-pub(super) const CHAIN_EXPIRY: Gauge =
-    ("probe_ssl_last_chain_expiry_timestamp_seconds", "Returns last SSL chain expiry in timestamp");
-const CHAIN_INFO: Gauge = ("probe_ssl_last_chain_info", "Contains SSL leaf certificate information");
-const TLS_VERSION: Gauge = ("probe_tls_version_info", "Returns the TLS version used or NaN when unknown");
+    ("probe_ssl_earliest_cert_expiry", "Unix time at which the server's shortest-lived certificate expires.");
+pub(super) const CHAIN_EXPIRY: Gauge = (
+    "probe_ssl_last_chain_expiry_timestamp_seconds",
+    "Unix time at which the longest-lived verified chain expires.",
+);
+const CHAIN_INFO: Gauge =
+    ("probe_ssl_last_chain_info", "Always 1; the labels describe the server's certificate.");
+const TLS_VERSION: Gauge = ("probe_tls_version_info", "Always 1; the label names the version of TLS.");
 
 /// The time that Go has for "no time": 0001-01-01. It is shown if the chain was not verified.
 const NEVER: f64 = -62_135_596_800.0;

@@ -20,16 +20,12 @@ use super::connection::{self, Stream, lap};
 use super::figures::{Figures, Gauge};
 use super::modules::{DnsProbe, Pattern, RecordCheck, Transport};
 
-const DURATION: Gauge = ("probe_dns_duration_seconds", "Duration of DNS request by phase");
-const ANSWERS: Gauge =
-    ("probe_dns_answer_rrs", "Returns number of entries in the answer resource record list");
-const AUTHORITIES: Gauge =
-    ("probe_dns_authority_rrs", "Returns number of entries in the authority resource record list");
-const ADDITIONALS: Gauge =
-    ("probe_dns_additional_rrs", "Returns number of entries in the additional resource record list");
-const SUCCEEDED: Gauge =
-    ("probe_dns_query_succeeded", "Displays whether or not the query was executed successfully");
-const SERIAL: Gauge = ("probe_dns_serial", "Returns the serial number of the zone");
+const DURATION: Gauge = ("probe_dns_duration_seconds", "Seconds that each phase of the query has taken.");
+const ANSWERS: Gauge = ("probe_dns_answer_rrs", "Records in the section Answer.");
+const AUTHORITIES: Gauge = ("probe_dns_authority_rrs", "Records in the section Authority.");
+const ADDITIONALS: Gauge = ("probe_dns_additional_rrs", "Records in the section Additional.");
+const SUCCEEDED: Gauge = ("probe_dns_query_succeeded", "1 if the server has answered the query.");
+const SERIAL: Gauge = ("probe_dns_serial", "The serial in the zone's SOA record.");
 
 /// The names of response codes, by number.
 const RCODES: [&str; 11] = [

@@ -19,7 +19,7 @@ use super::connection::{self, Stream, lap};
 use super::figures::{Figures, Gauge};
 
 pub(super) const DURATION: Gauge =
-    ("probe_http_duration_seconds", "Duration of http request by phase, summed over all redirects");
+    ("probe_http_duration_seconds", "Seconds that each phase has taken, with those of redirects.");
 
 /// A request that is about to be sent.
 pub(super) struct Visit {

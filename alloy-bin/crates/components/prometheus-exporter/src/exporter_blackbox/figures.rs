@@ -7,11 +7,10 @@ use alloy_formats::telemetry::Page;
 /// The name of a gauge, and its help.
 pub(super) type Gauge = (&'static str, &'static str);
 
-pub(super) const SUCCESS: Gauge = ("probe_success", "Displays whether or not the probe was a success");
-pub(super) const DURATION: Gauge =
-    ("probe_duration_seconds", "Returns how long the probe took to complete in seconds");
+pub(super) const SUCCESS: Gauge = ("probe_success", "1 if the probe has passed, 0 if it has failed.");
+pub(super) const DURATION: Gauge = ("probe_duration_seconds", "Seconds that the whole probe has taken.");
 pub(super) const FAILED_DUE_TO_REGEX: Gauge =
-    ("probe_failed_due_to_regex", "Indicates if probe failed due to regex");
+    ("probe_failed_due_to_regex", "1 if a regular expression has made the probe fail.");
 
 type Labels = Vec<(&'static str, String)>;
 

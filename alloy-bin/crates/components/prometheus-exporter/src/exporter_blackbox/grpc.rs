@@ -14,10 +14,11 @@ use super::connection::{self, Stream, lap};
 use super::figures::{Figures, Gauge};
 use super::modules::GrpcProbe;
 
-const DURATION: Gauge = ("probe_grpc_duration_seconds", "Duration of gRPC request by phase");
-const IS_SECURE: Gauge = ("probe_grpc_ssl", "Indicates if SSL was used for the connection");
-const STATUS: Gauge = ("probe_grpc_status_code", "Response gRPC status code");
-const HEALTH: Gauge = ("probe_grpc_healthcheck_response", "Response HealthCheck response");
+const DURATION: Gauge = ("probe_grpc_duration_seconds", "Seconds that each phase of the call has taken.");
+const IS_SECURE: Gauge = ("probe_grpc_ssl", "1 if the call has used TLS.");
+const STATUS: Gauge = ("probe_grpc_status_code", "The status with which the call has ended.");
+const HEALTH: Gauge =
+    ("probe_grpc_healthcheck_response", "1 for the serving status that the server has reported.");
 
 /// The states of a service, by number.
 const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];

@@ -16,16 +16,16 @@ use super::exchange::{Answer, DURATION, Visit};
 use super::figures::{FAILED_DUE_TO_REGEX, Figures, Gauge};
 use super::modules::{HeaderMatch, HttpProbe, Pattern};
 
-const CONTENT_LENGTH: Gauge = ("probe_http_content_length", "Length of http content response");
-const BODY_LENGTH: Gauge = ("probe_http_uncompressed_body_length", "Length of uncompressed response body");
-const REDIRECTS: Gauge = ("probe_http_redirects", "The number of redirects");
-const IS_SECURE: Gauge = ("probe_http_ssl", "Indicates if SSL was used for the final redirect");
-const STATUS: Gauge = ("probe_http_status_code", "Response HTTP status code");
-const VERSION: Gauge = ("probe_http_version", "Returns the version of HTTP of the probe response");
-const LAST_MODIFIED: Gauge = (
-    "probe_http_last_modified_timestamp_seconds",
-    "Returns the Last-Modified HTTP response header in unixtime",
-);
+const CONTENT_LENGTH: Gauge =
+    ("probe_http_content_length", "Bytes that the answer announces; -1 if it does not.");
+const BODY_LENGTH: Gauge =
+    ("probe_http_uncompressed_body_length", "Bytes of the answer's body after decompression.");
+const REDIRECTS: Gauge = ("probe_http_redirects", "Redirects that the probe has followed.");
+const IS_SECURE: Gauge = ("probe_http_ssl", "1 if the last request has used TLS.");
+const STATUS: Gauge = ("probe_http_status_code", "The status of the last answer.");
+const VERSION: Gauge = ("probe_http_version", "The version of HTTP in the last answer.");
+const LAST_MODIFIED: Gauge =
+    ("probe_http_last_modified_timestamp_seconds", "Unix time in the answer's Last-Modified.");
 
 /// The most redirects that are followed, as in Go.
 const REDIRECTS_MAX: usize = 10;

@@ -23,8 +23,8 @@ use super::connection::lap;
 use super::figures::{Figures, Gauge};
 use super::modules::IcmpProbe;
 
-const DURATION: Gauge = ("probe_icmp_duration_seconds", "Duration of icmp request by phase");
-const HOP_LIMIT: Gauge = ("probe_icmp_reply_hop_limit", "Replied packet hop limit (TTL for ipv4)");
+const DURATION: Gauge = ("probe_icmp_duration_seconds", "Seconds that each phase of the ping has taken.");
+const HOP_LIMIT: Gauge = ("probe_icmp_reply_hop_limit", "Hops that the reply had left.");
 
 /// The payload, which some firewalls know.
 const PAYLOAD: &[u8] = b"Prometheus Blackbox Exporter";

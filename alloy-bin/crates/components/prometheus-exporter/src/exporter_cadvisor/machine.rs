@@ -7,15 +7,14 @@ use alloy_formats::telemetry::Page;
 
 use crate::metric::{Metric, gauge};
 
-const CORES: Metric = gauge("machine_cpu_cores", "Number of logical CPU cores.");
-const PHYSICAL_CORES: Metric = gauge("machine_cpu_physical_cores", "Number of physical CPU cores.");
-const PROCESSOR_SOCKETS: Metric = gauge("machine_cpu_sockets", "Number of CPU sockets.");
-const MEMORY: Metric = gauge("machine_memory_bytes", "Amount of memory installed on the machine.");
-const SWAP: Metric = gauge("machine_swap_bytes", "Amount of swap memory available on the machine.");
-const VERSION: Metric = gauge(
-    "cadvisor_version_info",
-    "A metric with a constant '1' value labeled by kernel version, OS version, docker version, cadvisor version & cadvisor revision.",
-);
+const CORES: Metric = gauge("machine_cpu_cores", "Hardware threads of the machine.");
+const PHYSICAL_CORES: Metric =
+    gauge("machine_cpu_physical_cores", "Cores of the machine, without their extra threads.");
+const PROCESSOR_SOCKETS: Metric = gauge("machine_cpu_sockets", "Processor packages of the machine.");
+const MEMORY: Metric = gauge("machine_memory_bytes", "Bytes of memory that the machine has.");
+const SWAP: Metric = gauge("machine_swap_bytes", "Bytes of swap space that the machine has.");
+const VERSION: Metric =
+    gauge("cadvisor_version_info", "Always 1; the labels name versions of the machine's software.");
 
 /// Returns the bytes of memory and of swap.
 pub(super) fn memory(procfs: &Path) -> (f64, f64) {

@@ -9,37 +9,16 @@ use crate::metric::{Metric, counter, gauge};
 
 /// The metrics of an interface, by the column in `/proc/PID/net/dev`.
 const INTERFACE: [(usize, Metric); 8] = [
-    (0, counter("container_network_receive_bytes_total", "Cumulative count of bytes received")),
-    (1, counter("container_network_receive_packets_total", "Cumulative count of packets received")),
-    (
-        2,
-        counter(
-            "container_network_receive_errors_total",
-            "Cumulative count of errors encountered while receiving",
-        ),
-    ),
-    (
-        3,
-        counter(
-            "container_network_receive_packets_dropped_total",
-            "Cumulative count of packets dropped while receiving",
-        ),
-    ),
-    (8, counter("container_network_transmit_bytes_total", "Cumulative count of bytes transmitted")),
-    (9, counter("container_network_transmit_packets_total", "Cumulative count of packets transmitted")),
-    (
-        10,
-        counter(
-            "container_network_transmit_errors_total",
-            "Cumulative count of errors encountered while transmitting",
-        ),
-    ),
+    (0, counter("container_network_receive_bytes_total", "Bytes that the interface has received.")),
+    (1, counter("container_network_receive_packets_total", "Packets that the interface has received.")),
+    (2, counter("container_network_receive_errors_total", "Incoming packets with errors.")),
+    (3, counter("container_network_receive_packets_dropped_total", "Incoming packets that were discarded.")),
+    (8, counter("container_network_transmit_bytes_total", "Bytes that the interface has sent.")),
+    (9, counter("container_network_transmit_packets_total", "Packets that the interface has sent.")),
+    (10, counter("container_network_transmit_errors_total", "Outgoing packets with errors.")),
     (
         11,
-        counter(
-            "container_network_transmit_packets_dropped_total",
-            "Cumulative count of packets dropped while transmitting",
-        ),
+        counter("container_network_transmit_packets_dropped_total", "Outgoing packets that were discarded."),
     ),
 ];
 /// The beginnings of interfaces that are not shown: they belong to this machine, or to containers.
@@ -82,14 +61,8 @@ const TCP_STATES: [&str; 11] = [
 /// Writes the number of connections in each state.
 pub(super) fn tcp(process: &Path, page: &mut Page) {
     let metrics = [
-        (
-            "net/tcp",
-            gauge("container_network_tcp_usage_total", "tcp connection usage statistic for container"),
-        ),
-        (
-            "net/tcp6",
-            gauge("container_network_tcp6_usage_total", "tcp6 connection usage statistic for container"),
-        ),
+        ("net/tcp", gauge("container_network_tcp_usage_total", "TCP sockets over IPv4, by state.")),
+        ("net/tcp6", gauge("container_network_tcp6_usage_total", "TCP sockets over IPv6, by state.")),
     ];
     for (file, metric) in metrics {
         let Ok(text) = std::fs::read_to_string(process.join(file)) else { continue };
@@ -112,11 +85,17 @@ pub(super) fn udp(process: &Path, page: &mut Page) {
     let metrics = [
         (
             "net/udp",
-            gauge("container_network_udp_usage_total", "udp connection usage statistic for container"),
+            gauge(
+                "container_network_udp_usage_total",
+                "UDP sockets over IPv4, their queues and their losses.",
+            ),
         ),
         (
             "net/udp6",
-            gauge("container_network_udp6_usage_total", "udp6 connection usage statistic for container"),
+            gauge(
+                "container_network_udp6_usage_total",
+                "UDP sockets over IPv6, their queues and their losses.",
+            ),
         ),
     ];
     for (file, metric) in metrics {
@@ -141,19 +120,15 @@ pub(super) fn udp(process: &Path, page: &mut Page) {
     }
 }
 
-const PROCESSES: Metric = gauge("container_processes", "Number of processes running inside the container.");
+const PROCESSES: Metric = gauge("container_processes", "Processes that the container has.");
 const DESCRIPTORS: Metric =
-    gauge("container_file_descriptors", "Number of open file descriptors for the container.");
-const SOCKETS: Metric = gauge("container_sockets", "Number of open sockets for the container.");
-const THREADS: Metric = gauge("container_threads", "Number of threads running inside the container");
-const THREADS_MAX: Metric = gauge(
-    "container_threads_max",
-    "Maximum number of threads allowed inside the container, infinity if value is zero",
-);
-const LIMITS: Metric = gauge(
-    "container_ulimits_soft",
-    "Soft ulimit values for the container root process. Unlimited if -1, except priority and nice",
-);
+    gauge("container_file_descriptors", "Files that the container's processes have open.");
+const SOCKETS: Metric = gauge("container_sockets", "Sockets that the container's processes have open.");
+const THREADS: Metric = gauge("container_threads", "Threads that the container has.");
+const THREADS_MAX: Metric =
+    gauge("container_threads_max", "Threads that the container may have; 0 without a limit.");
+const LIMITS: Metric =
+    gauge("container_ulimits_soft", "Soft limits of the container's first process; -1 without a limit.");
 
 /// Writes the numbers of processes, threads and open files.
 pub(super) fn processes(group: &Group, first: Option<&Path>, procfs: &Path, page: &mut Page) {

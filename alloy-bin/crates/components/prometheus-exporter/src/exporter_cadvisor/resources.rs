@@ -10,19 +10,18 @@ use crate::metric::{Metric, counter, gauge};
 const NANOS: f64 = 1e-9;
 const MICROS: f64 = 1e-6;
 
-const USER: Metric =
-    counter("container_cpu_user_seconds_total", "Cumulative user cpu time consumed in seconds.");
-const SYSTEM: Metric =
-    counter("container_cpu_system_seconds_total", "Cumulative system cpu time consumed in seconds.");
-const USAGE: Metric =
-    counter("container_cpu_usage_seconds_total", "Cumulative cpu time consumed in seconds.");
+const USER: Metric = counter("container_cpu_user_seconds_total", "CPU seconds in user mode.");
+const SYSTEM: Metric = counter("container_cpu_system_seconds_total", "CPU seconds in the kernel.");
+const USAGE: Metric = counter("container_cpu_usage_seconds_total", "CPU seconds in all modes.");
 const PERIODS: Metric =
-    counter("container_cpu_cfs_periods_total", "Number of elapsed enforcement period intervals.");
-const THROTTLED: Metric =
-    counter("container_cpu_cfs_throttled_periods_total", "Number of throttled period intervals.");
+    counter("container_cpu_cfs_periods_total", "Periods of the CPU quota in which the container ran.");
+const THROTTLED: Metric = counter(
+    "container_cpu_cfs_throttled_periods_total",
+    "Periods in which the container used its CPU quota up.",
+);
 const THROTTLED_TIME: Metric = counter(
     "container_cpu_cfs_throttled_seconds_total",
-    "Total time duration the container has been throttled.",
+    "Seconds that the container has waited for new CPU quota.",
 );
 
 /// Writes the processor time. With `by_cpu`, each processor has a series where the kernel counts them.
@@ -78,14 +77,20 @@ fn quota(group: &Group) -> Option<f64> {
     }
 }
 
-const SPEC_PERIOD: Metric = gauge("container_spec_cpu_period", "CPU period of the container.");
-const SPEC_QUOTA: Metric = gauge("container_spec_cpu_quota", "CPU quota of the container.");
-const SPEC_SHARES: Metric = gauge("container_spec_cpu_shares", "CPU share of the container.");
-const SPEC_LIMIT: Metric = gauge("container_spec_memory_limit_bytes", "Memory limit for the container.");
+const SPEC_PERIOD: Metric =
+    gauge("container_spec_cpu_period", "Microseconds after which the CPU quota is renewed.");
+const SPEC_QUOTA: Metric =
+    gauge("container_spec_cpu_quota", "Microseconds of CPU time that each period allows.");
+const SPEC_SHARES: Metric =
+    gauge("container_spec_cpu_shares", "The container's weight when CPUs are contended.");
+const SPEC_LIMIT: Metric =
+    gauge("container_spec_memory_limit_bytes", "Bytes of memory that the container may use.");
 const SPEC_SWAP: Metric =
-    gauge("container_spec_memory_swap_limit_bytes", "Memory swap limit for the container.");
-const SPEC_RESERVATION: Metric =
-    gauge("container_spec_memory_reservation_limit_bytes", "Memory reservation limit for the container.");
+    gauge("container_spec_memory_swap_limit_bytes", "The container's limit for swapping, in bytes.");
+const SPEC_RESERVATION: Metric = gauge(
+    "container_spec_memory_reservation_limit_bytes",
+    "Bytes of memory that are reserved for the container.",
+);
 
 /// Writes the limits. For the root group, those of memory are what the machine has.
 pub(super) fn limits(group: &Group, machine: Option<(f64, f64)>, page: &mut Page) {
@@ -127,24 +132,26 @@ pub(super) fn limits(group: &Group, machine: Option<(f64, f64)>, page: &mut Page
     }
 }
 
-const CACHE: Metric = gauge("container_memory_cache", "Number of bytes of page cache memory.");
-const RSS: Metric = gauge("container_memory_rss", "Size of RSS in bytes.");
-const KERNEL: Metric = gauge("container_memory_kernel_usage", "Size of kernel memory allocated in bytes.");
-const MAPPED: Metric = gauge("container_memory_mapped_file", "Size of memory mapped files in bytes.");
-const SWAP: Metric = gauge("container_memory_swap", "Container swap usage in bytes.");
-const FAILURES: Metric = counter("container_memory_failcnt", "Number of memory usage hits limits");
-const MEMORY: Metric = gauge(
-    "container_memory_usage_bytes",
-    "Current memory usage in bytes, including all memory regardless of when it was accessed",
-);
-const MAX: Metric = gauge("container_memory_max_usage_bytes", "Maximum memory usage recorded in bytes");
-const WORKING_SET: Metric = gauge("container_memory_working_set_bytes", "Current working set in bytes.");
+const CACHE: Metric = gauge("container_memory_cache", "Bytes of files that are cached for the container.");
+const RSS: Metric = gauge("container_memory_rss", "Bytes of anonymous memory that are resident.");
+const KERNEL: Metric =
+    gauge("container_memory_kernel_usage", "Bytes that the kernel uses for the container.");
+const MAPPED: Metric =
+    gauge("container_memory_mapped_file", "Bytes of cached files that processes have mapped.");
+const SWAP: Metric = gauge("container_memory_swap", "Bytes that are swapped out.");
+const FAILURES: Metric =
+    counter("container_memory_failcnt", "Times that the container has reached its memory limit.");
+const MEMORY: Metric =
+    gauge("container_memory_usage_bytes", "Bytes of memory that are charged to the container, with caches.");
+const MAX: Metric =
+    gauge("container_memory_max_usage_bytes", "The most bytes that were ever charged to the container.");
+const WORKING_SET: Metric =
+    gauge("container_memory_working_set_bytes", "Bytes of memory in use, without inactive cached files.");
 const ACTIVE_FILE: Metric =
-    gauge("container_memory_total_active_file_bytes", "Current total active file in bytes.");
+    gauge("container_memory_total_active_file_bytes", "Bytes of cached files that were used lately.");
 const INACTIVE_FILE: Metric =
-    gauge("container_memory_total_inactive_file_bytes", "Current total inactive file in bytes.");
-const FAULTS: Metric =
-    counter("container_memory_failures_total", "Cumulative count of memory allocation failures.");
+    gauge("container_memory_total_inactive_file_bytes", "Bytes of cached files that were not used lately.");
+const FAULTS: Metric = counter("container_memory_failures_total", "Page faults, by type and scope.");
 
 /// Writes the usage of memory.
 pub(super) fn memory(group: &Group, page: &mut Page) {
@@ -196,8 +203,7 @@ pub(super) fn memory(group: &Group, page: &mut Page) {
     }
 }
 
-const OOM: Metric =
-    counter("container_oom_events_total", "Count of out of memory events observed for the container");
+const OOM: Metric = counter("container_oom_events_total", "Times that the container has run out of memory.");
 
 /// Writes the number of processes that the kernel has killed because the memory was used up.
 pub(super) fn oom(group: &Group, page: &mut Page) {
@@ -214,34 +220,31 @@ const PRESSURES: [(&str, Metric, Metric); 3] = [
         "cpu.pressure",
         counter(
             "container_pressure_cpu_stalled_seconds_total",
-            "Total time duration no tasks in the container could make progress due to CPU congestion.",
+            "Seconds in which all active tasks waited for a CPU.",
         ),
         counter(
             "container_pressure_cpu_waiting_seconds_total",
-            "Total time duration tasks in the container have waited due to CPU congestion.",
+            "Seconds in which some tasks waited for a CPU.",
         ),
     ),
     (
         "memory.pressure",
         counter(
             "container_pressure_memory_stalled_seconds_total",
-            "Total time duration no tasks in the container could make progress due to memory congestion.",
+            "Seconds in which all active tasks waited for memory.",
         ),
         counter(
             "container_pressure_memory_waiting_seconds_total",
-            "Total time duration tasks in the container have waited due to memory congestion.",
+            "Seconds in which some tasks waited for memory.",
         ),
     ),
     (
         "io.pressure",
         counter(
             "container_pressure_io_stalled_seconds_total",
-            "Total time duration no tasks in the container could make progress due to IO congestion.",
+            "Seconds in which all active tasks waited for I/O.",
         ),
-        counter(
-            "container_pressure_io_waiting_seconds_total",
-            "Total time duration tasks in the container have waited due to IO congestion.",
-        ),
+        counter("container_pressure_io_waiting_seconds_total", "Seconds in which some tasks waited for I/O."),
     ),
 ];
 
@@ -261,12 +264,23 @@ pub(super) fn pressure(group: &Group, page: &mut Page) {
 }
 
 const HUGE: [(&str, &str, Metric); 3] = [
-    ("failcnt", "events", counter("container_hugetlb_failcnt", "Number of hugepage usage hits limits")),
-    ("usage_in_bytes", "current", gauge("container_hugetlb_usage_bytes", "Current hugepage usage in bytes")),
+    (
+        "failcnt",
+        "events",
+        counter("container_hugetlb_failcnt", "Times that the container has reached its limit of huge pages."),
+    ),
+    (
+        "usage_in_bytes",
+        "current",
+        gauge("container_hugetlb_usage_bytes", "Bytes in the container's huge pages."),
+    ),
     (
         "max_usage_in_bytes",
         "",
-        gauge("container_hugetlb_max_usage_bytes", "Maximum hugepage usage recorded in bytes"),
+        gauge(
+            "container_hugetlb_max_usage_bytes",
+            "The most bytes that were ever in the container's huge pages.",
+        ),
     ),
 ];
 

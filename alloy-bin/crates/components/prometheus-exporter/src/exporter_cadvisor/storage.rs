@@ -10,16 +10,11 @@ use alloy_formats::telemetry::Page;
 use super::cgroups::Group;
 use crate::metric::{Metric, counter, gauge};
 
-const INODES_FREE: Metric = gauge("container_fs_inodes_free", "Number of available Inodes");
-const INODES: Metric = gauge("container_fs_inodes_total", "Number of Inodes");
-const LIMIT: Metric = gauge(
-    "container_fs_limit_bytes",
-    "Number of bytes that can be consumed by the container on this filesystem.",
-);
-const USAGE: Metric = gauge(
-    "container_fs_usage_bytes",
-    "Number of bytes that are consumed by the container on this filesystem.",
-);
+const INODES_FREE: Metric = gauge("container_fs_inodes_free", "Inodes that are unused.");
+const INODES: Metric = gauge("container_fs_inodes_total", "Inodes that the file system can hold.");
+const LIMIT: Metric = gauge("container_fs_limit_bytes", "Capacity of the file system in bytes.");
+const USAGE: Metric =
+    gauge("container_fs_usage_bytes", "Bytes that the container occupies in the file system.");
 
 /// The types of file systems that are shown, besides all that begin with `ext` and `nfs`.
 const TYPES: [&str; 5] = ["btrfs", "overlay", "tmpfs", "xfs", "zfs"];
@@ -132,11 +127,13 @@ pub(super) fn measure(folder: &Path) -> io::Result<Taken> {
     Ok(taken)
 }
 
-const READ_BYTES: Metric = counter("container_fs_reads_bytes_total", "Cumulative count of bytes read");
-const WRITTEN_BYTES: Metric = counter("container_fs_writes_bytes_total", "Cumulative count of bytes written");
-const READS: Metric = counter("container_fs_reads_total", "Cumulative count of reads completed");
-const WRITES: Metric = counter("container_fs_writes_total", "Cumulative count of writes completed");
-const DEVICE_USAGE: Metric = counter("container_blkio_device_usage_total", "Blkio Device bytes usage");
+const READ_BYTES: Metric = counter("container_fs_reads_bytes_total", "Bytes that were read from the device.");
+const WRITTEN_BYTES: Metric =
+    counter("container_fs_writes_bytes_total", "Bytes that were written to the device.");
+const READS: Metric = counter("container_fs_reads_total", "Reads that the device has finished.");
+const WRITES: Metric = counter("container_fs_writes_total", "Writes that the device has finished.");
+const DEVICE_USAGE: Metric =
+    counter("container_blkio_device_usage_total", "Bytes that the block device has moved, by operation.");
 
 /// The files of version 1, the best first: bytes, and operations.
 const FILES: [(&str, &str); 4] = [
@@ -232,23 +229,28 @@ fn device(sysfs: &Path, numbers: &str) -> String {
 /// The columns of `/proc/diskstats` behind the device's name, with the unit of each.
 const COLUMNS: [(usize, Metric); 11] = [
     (0, READS),
-    (1, counter("container_fs_reads_merged_total", "Cumulative count of reads merged")),
-    (2, counter("container_fs_sector_reads_total", "Cumulative count of sector reads completed")),
-    (3, counter("container_fs_read_seconds_total", "Cumulative count of seconds spent reading").times(1e-3)),
+    (1, counter("container_fs_reads_merged_total", "Reads that the kernel has joined with an adjacent one.")),
+    (2, counter("container_fs_sector_reads_total", "Sectors that were read from the device.")),
+    (3, counter("container_fs_read_seconds_total", "Seconds that reads have taken, added up.").times(1e-3)),
     (4, WRITES),
-    (5, counter("container_fs_writes_merged_total", "Cumulative count of writes merged")),
-    (6, counter("container_fs_sector_writes_total", "Cumulative count of sector writes completed")),
-    (7, counter("container_fs_write_seconds_total", "Cumulative count of seconds spent writing").times(1e-3)),
-    (8, gauge("container_fs_io_current", "Number of I/Os currently in progress")),
     (
-        9,
-        counter("container_fs_io_time_seconds_total", "Cumulative count of seconds spent doing I/Os")
-            .times(1e-3),
+        5,
+        counter(
+            "container_fs_writes_merged_total",
+            "Writes that the kernel has joined with an adjacent one.",
+        ),
     ),
+    (6, counter("container_fs_sector_writes_total", "Sectors that were written to the device.")),
+    (7, counter("container_fs_write_seconds_total", "Seconds that writes have taken, added up.").times(1e-3)),
+    (8, gauge("container_fs_io_current", "Requests that the device has not finished yet.")),
+    (9, counter("container_fs_io_time_seconds_total", "Seconds in which the device was busy.").times(1e-3)),
     (
         10,
-        counter("container_fs_io_time_weighted_seconds_total", "Cumulative weighted I/O time in seconds")
-            .times(1e-3),
+        counter(
+            "container_fs_io_time_weighted_seconds_total",
+            "Busy seconds, multiplied by the number of open requests.",
+        )
+        .times(1e-3),
     ),
 ];
 

@@ -13,33 +13,34 @@ const SECTOR_BYTES: f64 = 512.0;
 pub(super) fn diskstats(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [Metric; 17] = [
-        counter("node_disk_reads_completed_total", "The total number of reads completed successfully."),
-        counter("node_disk_reads_merged_total", "The total number of reads merged."),
-        counter("node_disk_read_bytes_total", "The total number of bytes read successfully.").times(SECTOR_BYTES),
-        counter("node_disk_read_time_seconds_total", "The total number of seconds spent by all reads.").times(1e-3),
-        counter("node_disk_writes_completed_total", "The total number of writes completed successfully."),
-        counter("node_disk_writes_merged_total", "The number of writes merged."),
-        counter("node_disk_written_bytes_total", "The total number of bytes written successfully.").times(SECTOR_BYTES),
-        counter("node_disk_write_time_seconds_total", "This is the total number of seconds spent by all writes.").times(1e-3),
-        gauge("node_disk_io_now", "The number of I/Os currently in progress."),
-        counter("node_disk_io_time_seconds_total", "Total seconds spent doing I/Os.").times(1e-3),
-        counter("node_disk_io_time_weighted_seconds_total", "The weighted # of seconds spent doing I/Os.").times(1e-3),
-        counter("node_disk_discards_completed_total", "The total number of discards completed successfully."),
-        counter("node_disk_discards_merged_total", "The total number of discards merged."),
-        counter("node_disk_discarded_sectors_total", "The total number of sectors discarded successfully."),
-        counter("node_disk_discard_time_seconds_total", "This is the total number of seconds spent by all discards.").times(1e-3),
-        counter("node_disk_flush_requests_total", "The total number of flush requests completed successfully"),
-        counter("node_disk_flush_requests_time_seconds_total", "This is the total number of seconds spent by all flush requests.").times(1e-3),
+        counter("node_disk_reads_completed_total", "Reads that the device has finished."),
+        counter("node_disk_reads_merged_total", "Reads that the kernel has joined with an adjacent one."),
+        counter("node_disk_read_bytes_total", "Bytes that were read from the device.").times(SECTOR_BYTES),
+        counter("node_disk_read_time_seconds_total", "Seconds that reads have taken, added up.").times(1e-3),
+        counter("node_disk_writes_completed_total", "Writes that the device has finished."),
+        counter("node_disk_writes_merged_total", "Writes that the kernel has joined with an adjacent one."),
+        counter("node_disk_written_bytes_total", "Bytes that were written to the device.").times(SECTOR_BYTES),
+        counter("node_disk_write_time_seconds_total", "Seconds that writes have taken, added up.").times(1e-3),
+        gauge("node_disk_io_now", "Requests that the device has not finished yet."),
+        counter("node_disk_io_time_seconds_total", "Seconds in which the device was busy.").times(1e-3),
+        counter("node_disk_io_time_weighted_seconds_total", "Busy seconds, multiplied by the number of open requests.").times(1e-3),
+        counter("node_disk_discards_completed_total", "Discards that the device has finished."),
+        counter("node_disk_discards_merged_total", "Discards that the kernel has joined with an adjacent one."),
+        counter("node_disk_discarded_sectors_total", "Sectors that the device has discarded."),
+        counter("node_disk_discard_time_seconds_total", "Seconds that discards have taken, added up.").times(1e-3),
+        counter("node_disk_flush_requests_total", "Flushes that the device has finished."),
+        counter("node_disk_flush_requests_time_seconds_total", "Seconds that flushes have taken, added up.").times(1e-3),
     ];
     #[rustfmt::skip]
     const ATA: [(&str, Metric); 3] = [
-        ("ID_ATA_WRITE_CACHE", gauge("node_disk_ata_write_cache", "ATA disk has a write cache.")),
-        ("ID_ATA_WRITE_CACHE_ENABLED", gauge("node_disk_ata_write_cache_enabled", "ATA disk has its write cache enabled.")),
-        ("ID_ATA_ROTATION_RATE_RPM", gauge("node_disk_ata_rotation_rate_rpm", "ATA disk rotation rate in RPMs (0 for SSDs).")),
+        ("ID_ATA_WRITE_CACHE", gauge("node_disk_ata_write_cache", "1 if the ATA drive can cache writes.")),
+        ("ID_ATA_WRITE_CACHE_ENABLED", gauge("node_disk_ata_write_cache_enabled", "1 if the ATA drive caches writes.")),
+        ("ID_ATA_ROTATION_RATE_RPM", gauge("node_disk_ata_rotation_rate_rpm", "Revolutions per minute of the ATA drive; 0 if nothing rotates.")),
     ];
-    let info = gauge("node_disk_info", "Info of /sys/block/<block_device>.");
-    let filesystem = gauge("node_disk_filesystem_info", "Info about disk filesystem.");
-    let mapper = gauge("node_disk_device_mapper_info", "Info about disk device mapper.");
+    let info = gauge("node_disk_info", "Always 1; the labels identify the block device.");
+    let filesystem =
+        gauge("node_disk_filesystem_info", "Always 1; the labels describe the file system on the device.");
+    let mapper = gauge("node_disk_device_mapper_info", "Always 1; the labels describe the mapped device.");
     for line in read(&host.proc("diskstats"))?.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         // Kernels before 2.6.33 have fewer fields for partitions, with other meanings.
@@ -101,11 +102,11 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
         ("resync", "resync"),
         ("check", "check"),
     ];
-    let state = gauge("node_md_state", "Indicates the state of md-device.");
-    let disks = gauge("node_md_disks", "Number of active/failed/spare disks of device.");
-    let required = gauge("node_md_disks_required", "Total number of disks of device.");
-    let blocks = gauge("node_md_blocks", "Total number of blocks on device.");
-    let synced = gauge("node_md_blocks_synced", "Number of blocks synced on device.");
+    let state = gauge("node_md_state", "1 for the state that the RAID array is in.");
+    let disks = gauge("node_md_disks", "Members of the RAID array, by state.");
+    let required = gauge("node_md_disks_required", "Members that the complete RAID array has.");
+    let blocks = gauge("node_md_blocks", "Size of the RAID array in blocks.");
+    let synced = gauge("node_md_blocks_synced", "Blocks of the RAID array that are in sync.");
     let file = read(&host.proc("mdstat"))?;
     let lines: Vec<&str> = file.lines().collect();
     for (index, line) in lines.iter().enumerate() {
@@ -165,7 +166,7 @@ pub(super) fn mdadm(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn nvme(host: &Host, page: &mut Page) -> io::Result<()> {
-    let info = gauge("node_nvme_info", "Non-numeric data from /sys/class/nvme/<device>, value is always 1.");
+    let info = gauge("node_nvme_info", "Always 1; the labels describe the NVMe controller.");
     for (device, folder) in folders(&host.sys("class/nvme"), "")? {
         let [firmware, model, serial, state] = ["firmware_rev", "model", "serial", "state"]
             .map(|file| text(&folder.join(file)).unwrap_or_default());
@@ -184,16 +185,16 @@ pub(super) fn nvme(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn tapestats(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(&str, Metric); 10] = [
-        ("in_flight", gauge("node_tape_io_now", "The number of I/Os currently outstanding to this device.")),
-        ("io_ns", counter("node_tape_io_time_seconds_total", "The amount of time spent waiting for all I/O to complete (including read and write). This includes tape movement commands such as seeking between file or set marks and implicit tape movement such as when rewind on close tape devices are used.").times(1e-9)),
-        ("other_cnt", counter("node_tape_io_others_total", "The number of I/Os issued to the tape drive other than read or write commands. The time taken to complete these commands uses the following calculation io_time_seconds_total-read_time_seconds_total-write_time_seconds_total")),
-        ("read_byte_cnt", counter("node_tape_read_bytes_total", "The number of bytes read from the tape drive.")),
-        ("read_cnt", counter("node_tape_reads_completed_total", "The number of read requests issued to the tape drive.")),
-        ("read_ns", counter("node_tape_read_time_seconds_total", "The amount of time spent waiting for read requests to complete.").times(1e-9)),
-        ("resid_cnt", counter("node_tape_residual_total", "The number of times during a read or write we found the residual amount to be non-zero. This should mean that a program is issuing a read larger thean the block size on tape. For write not all data made it to tape.")),
-        ("write_byte_cnt", counter("node_tape_written_bytes_total", "The number of bytes written to the tape drive.")),
-        ("write_cnt", counter("node_tape_writes_completed_total", "The number of write requests issued to the tape drive.")),
-        ("write_ns", counter("node_tape_write_time_seconds_total", "The amount of time spent waiting for write requests to complete.").times(1e-9)),
+        ("in_flight", gauge("node_tape_io_now", "Commands that the tape drive has not finished yet.")),
+        ("io_ns", counter("node_tape_io_time_seconds_total", "Seconds that all commands have taken, with winding.").times(1e-9)),
+        ("other_cnt", counter("node_tape_io_others_total", "Commands that were neither reads nor writes.")),
+        ("read_byte_cnt", counter("node_tape_read_bytes_total", "Bytes that came from the tape.")),
+        ("read_cnt", counter("node_tape_reads_completed_total", "Read commands that the tape drive got.")),
+        ("read_ns", counter("node_tape_read_time_seconds_total", "Seconds that read commands have taken.").times(1e-9)),
+        ("resid_cnt", counter("node_tape_residual_total", "Reads and writes that moved fewer bytes than requested.")),
+        ("write_byte_cnt", counter("node_tape_written_bytes_total", "Bytes that went to the tape.")),
+        ("write_cnt", counter("node_tape_writes_completed_total", "Write commands that the tape drive got.")),
+        ("write_ns", counter("node_tape_write_time_seconds_total", "Seconds that write commands have taken.").times(1e-9)),
     ];
     for (number, folder) in folders(&host.sys("class/scsi_tape"), "st")? {
         let device = format!("st{number}");
@@ -208,30 +209,27 @@ pub(super) fn tapestats(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn fibrechannel(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(&str, Metric); 14] = [
-        ("dumped_frames", counter("node_fibrechannel_dumped_frames_total", "Number of dumped frames")),
-        ("error_frames", counter("node_fibrechannel_error_frames_total", "Number of errors in frames")),
-        ("invalid_crc_count", counter("node_fibrechannel_invalid_crc_total", "Invalid Cyclic Redundancy Check count")),
-        ("rx_frames", counter("node_fibrechannel_rx_frames_total", "Number of frames received")),
-        ("rx_words", counter("node_fibrechannel_rx_words_total", "Number of words received by host port")),
-        ("tx_frames", counter("node_fibrechannel_tx_frames_total", "Number of frames transmitted by host port")),
-        ("tx_words", counter("node_fibrechannel_tx_words_total", "Number of words transmitted by host port")),
-        ("seconds_since_last_reset", counter("node_fibrechannel_seconds_since_last_reset_total", "Number of seconds since last host port reset")),
-        ("invalid_tx_word_count", counter("node_fibrechannel_invalid_tx_words_total", "Number of invalid words transmitted by host port")),
-        ("link_failure_count", counter("node_fibrechannel_link_failure_total", "Number of times the host port link has failed")),
-        ("loss_of_sync_count", counter("node_fibrechannel_loss_of_sync_total", "Number of failures on either bit or transmission word boundaries")),
-        ("loss_of_signal_count", counter("node_fibrechannel_loss_of_signal_total", "Number of times signal has been lost")),
-        ("nos_count", counter("node_fibrechannel_nos_total", "Number Not_Operational Primitive Sequence received by host port")),
-        ("fcp_packet_aborts", counter("node_fibrechannel_fcp_packet_aborts_total", "Number of aborted packets")),
+        ("dumped_frames", counter("node_fibrechannel_dumped_frames_total", "Frames that the port has discarded.")),
+        ("error_frames", counter("node_fibrechannel_error_frames_total", "Frames that arrived damaged.")),
+        ("invalid_crc_count", counter("node_fibrechannel_invalid_crc_total", "Frames with a wrong checksum.")),
+        ("rx_frames", counter("node_fibrechannel_rx_frames_total", "Frames that the port has received.")),
+        ("rx_words", counter("node_fibrechannel_rx_words_total", "Words that the port has received.")),
+        ("tx_frames", counter("node_fibrechannel_tx_frames_total", "Frames that the port has sent.")),
+        ("tx_words", counter("node_fibrechannel_tx_words_total", "Words that the port has sent.")),
+        ("seconds_since_last_reset", counter("node_fibrechannel_seconds_since_last_reset_total", "Age of the port's statistics in seconds.")),
+        ("invalid_tx_word_count", counter("node_fibrechannel_invalid_tx_words_total", "Transmission words that were not valid.")),
+        ("link_failure_count", counter("node_fibrechannel_link_failure_total", "Failures of the port's link.")),
+        ("loss_of_sync_count", counter("node_fibrechannel_loss_of_sync_total", "Times that the port lost synchronization.")),
+        ("loss_of_signal_count", counter("node_fibrechannel_loss_of_signal_total", "Times that the port lost the signal.")),
+        ("nos_count", counter("node_fibrechannel_nos_total", "Sequences that reported a link as not operational (NOS).")),
+        ("fcp_packet_aborts", counter("node_fibrechannel_fcp_packet_aborts_total", "FCP packets that were given up.")),
     ];
     #[rustfmt::skip]
     const TEXTS: [&str; 10] = [
         "speed", "port_state", "port_type", "port_id", "port_name", "fabric_name", "symbolic_name", "supported_classes",
         "supported_speeds", "dev_loss_tmo",
     ];
-    let info = gauge(
-        "node_fibrechannel_info",
-        "Non-numeric data from /sys/class/fc_host/<host>, value is always 1.",
-    );
+    let info = gauge("node_fibrechannel_info", "Always 1; the labels describe the Fibre Channel port.");
     for (name, folder) in folders(&host.sys("class/fc_host"), "")? {
         let texts = TEXTS.map(|file| {
             let text = text(&folder.join(file)).unwrap_or_default();

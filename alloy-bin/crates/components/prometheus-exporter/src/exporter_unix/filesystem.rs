@@ -131,21 +131,18 @@ fn mounts(host: &Host) -> io::Result<Vec<Mount>> {
 fn put(page: &mut Page, mount: &Mount, stats: Option<StatFs>) {
     let labels =
         [("device", mount.device.as_str()), ("mountpoint", &mount.point), ("fstype", &mount.fs_type)];
-    let error = gauge(
-        "node_filesystem_device_error",
-        "Whether an error occurred while getting statistics for the given device.",
-    );
+    let error = gauge("node_filesystem_device_error", "1 if the file system's usage could not be read.");
     error.put(page, &labels, f64::from(stats.is_none()));
     let Some(stats) = stats else { return };
     let block = stats.f_bsize as f64;
     #[rustfmt::skip]
     let table: [(Metric, f64); 6] = [
-        (gauge("node_filesystem_size_bytes", "Filesystem size in bytes."), stats.f_blocks as f64 * block),
-        (gauge("node_filesystem_free_bytes", "Filesystem free space in bytes."), stats.f_bfree as f64 * block),
-        (gauge("node_filesystem_avail_bytes", "Filesystem space available to non-root users in bytes."), stats.f_bavail as f64 * block),
-        (gauge("node_filesystem_files", "Filesystem total file nodes."), stats.f_files as f64),
-        (gauge("node_filesystem_files_free", "Filesystem total free file nodes."), stats.f_ffree as f64),
-        (gauge("node_filesystem_readonly", "Filesystem read-only status."), f64::from(mount.is_read_only)),
+        (gauge("node_filesystem_size_bytes", "Capacity of the file system in bytes."), stats.f_blocks as f64 * block),
+        (gauge("node_filesystem_free_bytes", "Unused bytes, with those reserved for root."), stats.f_bfree as f64 * block),
+        (gauge("node_filesystem_avail_bytes", "Unused bytes that every user may fill."), stats.f_bavail as f64 * block),
+        (gauge("node_filesystem_files", "Inodes that the file system can hold."), stats.f_files as f64),
+        (gauge("node_filesystem_files_free", "Inodes that are unused."), stats.f_ffree as f64),
+        (gauge("node_filesystem_readonly", "1 if the file system is mounted read-only."), f64::from(mount.is_read_only)),
     ];
     for (metric, value) in table {
         metric.put(page, &labels, value);

@@ -18,13 +18,7 @@ pub(super) fn dmi(host: &Host, page: &mut Page) -> io::Result<()> {
         "sys_vendor",
     ];
     let folder = host.sys("class/dmi/id");
-    let info = gauge(
-        "node_dmi_info",
-        "A metric with a constant '1' value labeled by bios_date, bios_release, bios_vendor, bios_version, \
-         board_asset_tag, board_name, board_serial, board_vendor, board_version, chassis_asset_tag, chassis_serial, \
-         chassis_vendor, chassis_version, product_family, product_name, product_serial, product_sku, product_uuid, \
-         product_version, system_vendor if provided by DMI.",
-    );
+    let info = gauge("node_dmi_info", "Always 1; the labels describe firmware, board, chassis and product.");
     // Only root can read the serial numbers.
     let texts: Vec<_> =
         FILES.iter().filter_map(|file| Some((*file, text(&folder.join(file)).ok()?))).collect();
@@ -97,14 +91,13 @@ pub(super) fn powersupplyclass(host: &Host, page: &mut Page) -> io::Result<()> {
         "capacity_level", "charge_type", "health", "manufacturer", "model_name", "scope", "serial_number", "status",
         "technology", "type", "usb_type",
     ];
-    let info = gauge("node_power_supply_info", "info of /sys/class/power_supply/<power_supply>.");
+    let info = gauge("node_power_supply_info", "Always 1; the labels describe the power supply.");
     for (name, folder) in folders(&host.sys("class/power_supply"), "")? {
         if !host.arguments.powersupply.shows(&name) {
             continue;
         }
         let supply = [("power_supply", name.as_str())];
-        let help: fn(&str) -> String =
-            |name| format!("{name} value of /sys/class/power_supply/<power_supply>.");
+        let help: fn(&str) -> String = |name| format!("The power supply's property {name}.");
         properties(page, &folder, &supply, ("node_power_supply_", help), &TABLE);
         let texts = TEXTS.map(|file| (file, text(&folder.join(file)).unwrap_or_default()));
         let labels =
@@ -132,16 +125,16 @@ pub(super) fn rapl(host: &Host, page: &mut Page) -> io::Result<()> {
         let path = host.sys("class/powercap").join(zone);
         let metric: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
         let labels = [("index", &*index.to_string()), ("path", &*path.to_string_lossy())];
-        let help = format!("Current RAPL {name} value in joules");
+        let help = format!("Joules that the RAPL domain {name} has used.");
         named(page, "counter", &format!("node_rapl_{metric}_joules_total"), help, &labels, energy / 1e6);
     }
     Ok(())
 }
 
 pub(super) fn thermal_zone(host: &Host, page: &mut Page) -> io::Result<()> {
-    let temperature = gauge("node_thermal_zone_temp", "Zone temperature in Celsius").times(1e-3);
-    let current = gauge("node_cooling_device_cur_state", "Current throttle state of the cooling device");
-    let most = gauge("node_cooling_device_max_state", "Maximum throttle state of the cooling device");
+    let temperature = gauge("node_thermal_zone_temp", "Degrees Celsius in the thermal zone.").times(1e-3);
+    let current = gauge("node_cooling_device_cur_state", "Level at which the cooling device works.");
+    let most = gauge("node_cooling_device_max_state", "Highest level of the cooling device.");
     let folder = host.sys("class/thermal");
     for (zone, folder) in numbered(&folder, "thermal_zone")? {
         // A zone that is switched off has no temperature.

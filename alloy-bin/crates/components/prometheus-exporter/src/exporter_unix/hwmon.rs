@@ -40,10 +40,10 @@ fn one_chip(host: &Host, folder: &Path, page: &mut Page) -> io::Result<()> {
     }
     let name = text(&folder.join("name")).map(|name| clean(&name)).unwrap_or_default();
     if !name.is_empty() {
-        let names = gauge("node_hwmon_chip_names", "Annotation metric for human-readable chip names");
+        let names = gauge("node_hwmon_chip_names", "Always 1; the labels give the chip's readable name.");
         names.put(page, &[("chip", &chip), ("chip_name", &name)], 1.0);
     }
-    let labelled = gauge("node_hwmon_sensor_label", "Label for given chip and sensor");
+    let labelled = gauge("node_hwmon_sensor_label", "Always 1; the labels give the sensor's readable name.");
     for ((sensor, kind), properties) in &sensors {
         let labels = [("chip", chip.as_str()), ("sensor", sensor)];
         if let Some(label) = properties.get("label") {
@@ -63,13 +63,21 @@ fn one_chip(host: &Host, folder: &Path, page: &mut Page) -> io::Result<()> {
 fn metric(kind: &str, property: &str, has_bare: bool, value: f64) -> (String, String, f64) {
     match kind {
         "beep_enable" => {
-            return ("beep_enabled".to_owned(), "Hardware beep enabled".to_owned(), f64::from(value == 1.0));
+            return (
+                "beep_enabled".to_owned(),
+                "1 if the chip may beep.".to_owned(),
+                f64::from(value == 1.0),
+            );
         }
         "vrm" => {
-            return ("voltage_regulator_version".to_owned(), "Hardware voltage regulator".to_owned(), value);
+            return (
+                "voltage_regulator_version".to_owned(),
+                "Version of the chip's voltage regulator.".to_owned(),
+                value,
+            );
         }
         "update_interval" => {
-            let help = "Hardware monitor update interval";
+            let help = "Seconds between two readings of the chip.";
             return ("update_interval_seconds".to_owned(), help.to_owned(), value * 1e-3);
         }
         _ => {}
@@ -81,33 +89,25 @@ fn metric(kind: &str, property: &str, has_bare: bool, value: f64) -> (String, St
         property => format!("{kind}_{}", clean(property)),
     };
     let (unit, help, factor) = match (kind, property) {
-        (_, "fault" | "alarm") => ("", format!("Hardware sensor {property} status ({kind})"), 1.0),
-        (_, "beep") => ("_enabled", "Hardware monitor sensor has beeping enabled".to_owned(), 1.0),
-        ("in" | "cpu", _) => ("_volts", format!("Hardware monitor for voltage ({property})"), 1e-3),
+        (_, "fault" | "alarm") => ("", format!("The flag {property} of a sensor of type {kind}."), 1.0),
+        (_, "beep") => ("_enabled", "1 if the sensor's alarm beeps.".to_owned(), 1.0),
+        ("in" | "cpu", _) => ("_volts", format!("Volts at the sensor: {property}."), 1e-3),
         ("temp", property) if property != "type" => {
             let property = if property.is_empty() { "input" } else { property };
-            ("_celsius", format!("Hardware monitor for temperature ({property})"), 1e-3)
+            ("_celsius", format!("Degrees Celsius at the sensor: {property}."), 1e-3)
         }
-        ("curr", _) => ("_amps", format!("Hardware monitor for current ({property})"), 1e-3),
-        ("energy", _) => {
-            ("_joule_total", format!("Hardware monitor for joules used so far ({property})"), 1e-6)
-        }
-        ("power", "accuracy") => ("", "Hardware monitor power meter accuracy, as a ratio".to_owned(), 1e-6),
+        ("curr", _) => ("_amps", format!("Amperes at the sensor: {property}."), 1e-3),
+        ("energy", _) => ("_joule_total", format!("Joules that the sensor has counted: {property}."), 1e-6),
+        ("power", "accuracy") => ("", "Relative accuracy of the power sensor.".to_owned(), 1e-6),
         ("power", "average_interval" | "average_interval_min" | "average_interval_max") => {
-            ("_seconds", format!("Hardware monitor power usage update interval ({property})"), 1e-3)
+            ("_seconds", format!("Seconds over which the sensor averages power: {property}."), 1e-3)
         }
-        ("power", _) => ("_watt", format!("Hardware monitor for power usage in watts ({property})"), 1e-6),
-        ("humidity", _) => (
-            "",
-            format!(
-                "Hardware monitor for humidity, as a ratio (multiply with 100.0 to get the humidity as a percentage) ({property})"
-            ),
-            1e-6,
-        ),
+        ("power", _) => ("_watt", format!("Watts at the sensor: {property}."), 1e-6),
+        ("humidity", _) => ("", format!("Relative humidity at the sensor: {property}."), 1e-6),
         ("fan", "input" | "min" | "max" | "target") => {
-            ("_rpm", format!("Hardware monitor for fan revolutions per minute ({property})"), 1.0)
+            ("_rpm", format!("Speed of the fan in rpm: {property}."), 1.0)
         }
-        _ => ("", format!("Hardware monitor {kind} element {property}"), 1.0),
+        _ => ("", format!("The property {property} of a sensor of type {kind}."), 1.0),
     };
     (name + unit, help, scaled(value, factor))
 }

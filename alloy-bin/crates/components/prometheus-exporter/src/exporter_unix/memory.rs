@@ -18,7 +18,7 @@ pub(super) fn meminfo(host: &Host, page: &mut Page) -> io::Result<()> {
         let name = name.trim_end_matches(':').replace('(', "_").replace(')', "") + unit;
         let value = parse::<f64>(value)? * if unit.is_empty() { 1.0 } else { 1024.0 };
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let help = format!("Memory information field {name}.");
+        let help = format!("{name} from /proc/meminfo.");
         named(page, kind, &format!("node_memory_{name}"), help, &[], value);
     }
     Ok(())
@@ -28,7 +28,7 @@ pub(super) fn vmstat(host: &Host, page: &mut Page) -> io::Result<()> {
     for line in read(&host.proc("vmstat"))?.lines() {
         let Some((name, value)) = line.split_once(' ') else { continue };
         if host.arguments.vmstat.shows(name) {
-            let help = format!("/proc/vmstat information field {name}.");
+            let help = format!("{name} from /proc/vmstat.");
             named(page, "untyped", &format!("node_vmstat_{name}"), help, &[], parse(value.trim())?);
         }
     }
@@ -39,18 +39,21 @@ pub(super) fn edac(host: &Host, page: &mut Page) -> io::Result<()> {
     let kinds = [
         (
             "ce",
-            counter("node_edac_correctable_errors_total", "Total correctable memory errors."),
+            counter("node_edac_correctable_errors_total", "Errors that the memory controller has corrected."),
             counter(
                 "node_edac_csrow_correctable_errors_total",
-                "Total correctable memory errors for this csrow.",
+                "Errors that were corrected in the chip-select row.",
             ),
         ),
         (
             "ue",
-            counter("node_edac_uncorrectable_errors_total", "Total uncorrectable memory errors."),
+            counter(
+                "node_edac_uncorrectable_errors_total",
+                "Errors that the memory controller could not correct.",
+            ),
             counter(
                 "node_edac_csrow_uncorrectable_errors_total",
-                "Total uncorrectable memory errors for this csrow.",
+                "Errors that could not be corrected in the chip-select row.",
             ),
         ),
     ];

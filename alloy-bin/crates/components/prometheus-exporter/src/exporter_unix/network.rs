@@ -18,7 +18,7 @@ pub(super) fn arp(host: &Host, page: &mut Page) -> io::Result<()> {
         *entries.entry(device).or_default() += 1;
     }
     for (device, count) in entries.iter().filter(|(device, _)| host.arguments.arp.shows(device)) {
-        gauge("node_arp_entries", "ARP entries by device").put(
+        gauge("node_arp_entries", "Neighbours of the interface in the ARP table.").put(
             page,
             &[("device", device)],
             f64::from(*count),
@@ -40,9 +40,9 @@ pub(super) fn bonding(host: &Host, page: &mut Page) -> io::Result<()> {
         };
         let slaves = slaves.split_ascii_whitespace();
         let labels = [("master", master)];
-        let all = gauge("node_bonding_slaves", "Number of configured slaves per bonding interface.");
+        let all = gauge("node_bonding_slaves", "Interfaces that belong to the bond.");
         all.put(page, &labels, slaves.clone().count() as f64);
-        let active = gauge("node_bonding_active", "Number of active slaves per bonding interface.");
+        let active = gauge("node_bonding_active", "Interfaces of the bond that are up.");
         active.put(page, &labels, slaves.filter(is_up).count() as f64);
     }
     Ok(())
@@ -51,24 +51,19 @@ pub(super) fn bonding(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn conntrack(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(usize, Metric); 8] = [
-        (2, gauge("node_nf_conntrack_stat_found", "Number of searched entries which were successful.")),
-        (4, gauge("node_nf_conntrack_stat_invalid", "Number of packets seen which can not be tracked.")),
-        (5, gauge("node_nf_conntrack_stat_ignore", "Number of packets seen which are already connected to a conntrack entry.")),
-        (8, gauge("node_nf_conntrack_stat_insert", "Number of entries inserted into the list.")),
-        (9, gauge("node_nf_conntrack_stat_insert_failed", "Number of entries for which list insertion was attempted but failed.")),
-        (10, gauge("node_nf_conntrack_stat_drop", "Number of packets dropped due to conntrack failure.")),
-        (11, gauge("node_nf_conntrack_stat_early_drop", "Number of dropped conntrack entries to make room for new ones, if maximum table size was reached.")),
-        (16, gauge("node_nf_conntrack_stat_search_restart", "Number of conntrack table lookups which had to be restarted due to hashtable resizes.")),
+        (2, gauge("node_nf_conntrack_stat_found", "Lookups that found a tracked connection.")),
+        (4, gauge("node_nf_conntrack_stat_invalid", "Packets that fit no connection.")),
+        (5, gauge("node_nf_conntrack_stat_ignore", "Packets that needed no tracking.")),
+        (8, gauge("node_nf_conntrack_stat_insert", "Connections that were added to the table.")),
+        (9, gauge("node_nf_conntrack_stat_insert_failed", "Connections that could not be added to the table.")),
+        (10, gauge("node_nf_conntrack_stat_drop", "Packets that were lost because tracking failed.")),
+        (11, gauge("node_nf_conntrack_stat_early_drop", "Connections that were evicted from the full table.")),
+        (16, gauge("node_nf_conntrack_stat_search_restart", "Lookups that began again because the table changed.")),
     ];
     let entries = required(&host.proc("sys/net/netfilter/nf_conntrack_count"))?;
-    gauge("node_nf_conntrack_entries", "Number of currently allocated flow entries for connection tracking.")
-        .put(page, &[], entries);
+    gauge("node_nf_conntrack_entries", "Connections that the kernel tracks.").put(page, &[], entries);
     let limit = required(&host.proc("sys/net/netfilter/nf_conntrack_max"))?;
-    gauge("node_nf_conntrack_entries_limit", "Maximum size of connection tracking table.").put(
-        page,
-        &[],
-        limit,
-    );
+    gauge("node_nf_conntrack_entries_limit", "Connections that the kernel can track.").put(page, &[], limit);
     let file = read(&host.proc("net/stat/nf_conntrack"))?;
     let mut sums = [0.0; TABLE.len()];
     for line in file.lines().skip(1) {
@@ -107,8 +102,8 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
     const SPEED: [(&str, &str, f64); 1] = [("speed", "speed_bytes", 125_000.0)];
     const TEXTS: [&str; 5] = ["address", "broadcast", "duplex", "operstate", "ifalias"];
     let options = &host.arguments.netclass;
-    let up = gauge("node_network_up", "Value is 1 if operstate is 'up', 0 otherwise.");
-    let info = gauge("node_network_info", "Non-numeric data from /sys/class/net/<iface>, value is always 1.");
+    let up = gauge("node_network_up", "1 if the interface is operational.");
+    let info = gauge("node_network_info", "Always 1; the labels describe the interface.");
     for (device, folder) in folders(&host.sys("class/net"), "")? {
         if !options.devices.shows(&device) {
             continue;
@@ -120,7 +115,7 @@ pub(super) fn netclass(host: &Host, page: &mut Page) -> io::Result<()> {
         up.put(page, &labels, f64::from(texts["operstate"] == "up"));
         info.put(page, &texts.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>(), 1.0);
         let family =
-            ("node_network_", (|name| format!("Network device property: {name}")) as fn(&str) -> String);
+            ("node_network_", (|name| format!("The interface's property {name}.")) as fn(&str) -> String);
         properties(page, &folder, &labels, family, &TABLE);
         if !options.ignore_invalid_speed || figure(&folder.join("speed")).is_some_and(|speed| speed >= 0.0) {
             properties(page, &folder, &labels, family, &SPEED);
@@ -139,7 +134,7 @@ pub(super) fn netdev(host: &Host, page: &mut Page) -> io::Result<()> {
     ];
     let options = &host.arguments.netdev;
     let mut put = |device: &str, name: &str, value: f64| {
-        let help = format!("Network device statistic {name}.");
+        let help = format!("The interface's counter {name}.");
         named(page, "counter", &format!("node_network_{name}_total"), help, &[("device", device)], value);
     };
     for line in read(&host.proc("net/dev"))?.lines().skip(2) {
@@ -160,7 +155,7 @@ pub(super) fn netdev(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 fn addresses(page: &mut Page) -> io::Result<()> {
-    let info = gauge("node_network_address_info", "node network address by device");
+    let info = gauge("node_network_address_info", "Always 1; one series for each address of an interface.");
     for interface in nix::ifaddrs::getifaddrs()? {
         let (Some(address), Some(mask)) = (interface.address, interface.netmask) else { continue };
         let (address, bits) =
@@ -191,7 +186,7 @@ pub(super) fn netstat(host: &Host, page: &mut Page) -> io::Result<()> {
     let mut put = |protocol: &str, name: &str, value: &str| {
         let key = format!("{protocol}_{name}");
         if host.arguments.netstat.shows(&key) {
-            let help = format!("Statistic {protocol}{name}.");
+            let help = format!("The kernel's counter {name} for {protocol}.");
             named(page, "untyped", &format!("node_netstat_{key}"), help, &[], parse(value)?);
         }
         io::Result::Ok(())
@@ -229,16 +224,12 @@ pub(super) fn sockstat(host: &Host, page: &mut Page) -> io::Result<()> {
             for pair in fields.chunks_exact(2) {
                 let (state, value) = (pair[0], parse::<f64>(pair[1])?);
                 if protocol == "sockets" {
-                    gauge("node_sockstat_sockets_used", "Number of IPv4 sockets in use.").put(
-                        page,
-                        &[],
-                        value,
-                    );
+                    gauge("node_sockstat_sockets_used", "Sockets that are open.").put(page, &[], value);
                     continue;
                 }
                 let mut put = |state: &str, value: f64| {
                     let name = format!("node_sockstat_{protocol}_{state}");
-                    let help = format!("Number of {protocol} sockets in state {state}.");
+                    let help = format!("The value {state} for {protocol} in the kernel's socket statistics.");
                     named(page, "gauge", &name, help, &[], value);
                 };
                 put(state, value);
@@ -252,8 +243,7 @@ pub(super) fn sockstat(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 pub(super) fn udp_queues(host: &Host, page: &mut Page) -> io::Result<()> {
-    let queues =
-        gauge("node_udp_queues", "Number of allocated memory in the kernel for UDP datagrams in bytes.");
+    let queues = gauge("node_udp_queues", "Bytes in the queues of UDP sockets.");
     let mut is_there = false;
     for (file, ip) in [("net/udp", "v4"), ("net/udp6", "v6")] {
         let Some(file) = optional(&host.proc(file))? else { continue };

@@ -30,20 +30,20 @@ pub(super) fn processes(host: &Host, page: &mut Page) -> io::Result<()> {
         }
         *states.entry(process.state).or_insert(0) += 1;
     }
-    gauge("node_processes_threads", "Allocated threads in system").put(page, &[], f64::from(threads));
+    gauge("node_processes_threads", "Threads of all processes.").put(page, &[], f64::from(threads));
     let limit = required(&host.proc("sys/kernel/threads-max"))?;
-    gauge("node_processes_max_threads", "Limit of threads in the system").put(page, &[], limit);
+    gauge("node_processes_max_threads", "Threads that the kernel allows.").put(page, &[], limit);
     for (name, help, label, counts) in [
-        ("node_processes_state", "Number of processes in each state.", "state", states),
-        ("node_processes_threads_state", "Number of threads in each state.", "thread_state", thread_states),
+        ("node_processes_state", "Processes, by state.", "state", states),
+        ("node_processes_threads_state", "Threads, by state.", "thread_state", thread_states),
     ] {
         for (state, count) in counts {
             gauge(name, help).put(page, &[(label, state.encode_utf8(&mut [0; 4]))], f64::from(count));
         }
     }
-    gauge("node_processes_pids", "Number of PIDs").put(page, &[], f64::from(processes));
+    gauge("node_processes_pids", "Process IDs in use.").put(page, &[], f64::from(processes));
     let limit = required(&host.proc("sys/kernel/pid_max"))?;
-    gauge("node_processes_max_processes", "Number of max PIDs limit").put(page, &[], limit);
+    gauge("node_processes_max_processes", "Process IDs that the kernel allows.").put(page, &[], limit);
     Ok(())
 }
 

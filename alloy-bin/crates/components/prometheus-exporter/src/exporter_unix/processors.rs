@@ -24,9 +24,8 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
     if options.info {
         cpu_info(host, page)?;
     }
-    let seconds = counter("node_cpu_seconds_total", "Seconds the CPUs spent in each mode.");
-    let guest =
-        counter("node_cpu_guest_seconds_total", "Seconds the CPUs spent in guests (VMs) for each mode.");
+    let seconds = counter("node_cpu_seconds_total", "CPU time in seconds, by mode.");
+    let guest = counter("node_cpu_guest_seconds_total", "CPU time of virtual machines in seconds, by mode.");
     let stat = read(&host.proc("stat"))?;
     let mut spent = host.spent.lock().unwrap_or_else(PoisonError::into_inner);
     let mut now = BTreeMap::new();
@@ -55,10 +54,7 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
     }
     *spent = now;
     drop(spent);
-    let isolated = gauge(
-        "node_cpu_isolated",
-        "Whether each core is isolated, information from /sys/devices/system/cpu/isolated.",
-    );
+    let isolated = gauge("node_cpu_isolated", "1 for a CPU that the scheduler leaves alone.");
     for cpu in ranges(&text(&host.sys("devices/system/cpu/isolated")).unwrap_or_default())? {
         isolated.put(page, &[("cpu", &cpu.to_string())], 1.0);
     }
@@ -66,10 +62,9 @@ pub(super) fn cpu(host: &Host, page: &mut Page) -> io::Result<()> {
 }
 
 fn throttles(host: &Host, page: &mut Page) -> io::Result<()> {
-    let of_core =
-        counter("node_cpu_core_throttles_total", "Number of times this CPU core has been throttled.");
+    let of_core = counter("node_cpu_core_throttles_total", "Times that heat has slowed the core down.");
     let of_package =
-        counter("node_cpu_package_throttles_total", "Number of times this CPU package has been throttled.");
+        counter("node_cpu_package_throttles_total", "Times that heat has slowed the package down.");
     let (mut cores, mut packages) = (BTreeMap::new(), BTreeMap::new());
     for folder in numbered(&host.sys("devices/system/cpu"), "cpu")?.values() {
         let topology = |file: &str| text(&folder.join("topology").join(file));
@@ -105,15 +100,10 @@ fn cpu_info(host: &Host, page: &mut Page) -> io::Result<()> {
         ("stepping", "stepping"),
         ("cachesize", "cache size"),
     ];
-    let info = gauge("node_cpu_info", "CPU information from /proc/cpuinfo.");
-    let flags = gauge(
-        "node_cpu_flag_info",
-        "The `flags` field of CPU information from /proc/cpuinfo taken from the first core.",
-    );
-    let bugs = gauge(
-        "node_cpu_bug_info",
-        "The `bugs` field of CPU information from /proc/cpuinfo taken from the first core.",
-    );
+    let info = gauge("node_cpu_info", "Always 1; the labels describe the CPU.");
+    let flags =
+        gauge("node_cpu_flag_info", "Always 1; one series for each selected feature of the first CPU.");
+    let bugs = gauge("node_cpu_bug_info", "Always 1; one series for each selected bug of the first CPU.");
     let file = read(&host.proc("cpuinfo"))?;
     let cpus = file.split("\n\n").map(|block| {
         let fields = block.lines().filter_map(|line| line.split_once(':'));
@@ -140,14 +130,14 @@ fn cpu_info(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn cpufreq(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(&str, Metric); 6] = [
-        ("cpuinfo_cur_freq", gauge("node_cpu_frequency_hertz", "Current cpu thread frequency in hertz.").times(1e3)),
-        ("cpuinfo_min_freq", gauge("node_cpu_frequency_min_hertz", "Minimum cpu thread frequency in hertz.").times(1e3)),
-        ("cpuinfo_max_freq", gauge("node_cpu_frequency_max_hertz", "Maximum cpu thread frequency in hertz.").times(1e3)),
-        ("scaling_cur_freq", gauge("node_cpu_scaling_frequency_hertz", "Current scaled CPU thread frequency in hertz.").times(1e3)),
-        ("scaling_min_freq", gauge("node_cpu_scaling_frequency_min_hertz", "Minimum scaled CPU thread frequency in hertz.").times(1e3)),
-        ("scaling_max_freq", gauge("node_cpu_scaling_frequency_max_hertz", "Maximum scaled CPU thread frequency in hertz.").times(1e3)),
+        ("cpuinfo_cur_freq", gauge("node_cpu_frequency_hertz", "Hertz at which the CPU runs, by the hardware.").times(1e3)),
+        ("cpuinfo_min_freq", gauge("node_cpu_frequency_min_hertz", "Lowest frequency of the hardware in hertz.").times(1e3)),
+        ("cpuinfo_max_freq", gauge("node_cpu_frequency_max_hertz", "Highest frequency of the hardware in hertz.").times(1e3)),
+        ("scaling_cur_freq", gauge("node_cpu_scaling_frequency_hertz", "Hertz at which the CPU runs, by the governor.").times(1e3)),
+        ("scaling_min_freq", gauge("node_cpu_scaling_frequency_min_hertz", "Lowest frequency that the governor may choose, in hertz.").times(1e3)),
+        ("scaling_max_freq", gauge("node_cpu_scaling_frequency_max_hertz", "Highest frequency that the governor may choose, in hertz.").times(1e3)),
     ];
-    let governor = gauge("node_cpu_scaling_governor", "Current enabled CPU frequency governor.");
+    let governor = gauge("node_cpu_scaling_governor", "1 for the governor that sets the CPU's frequency.");
     let cpus = numbered(&host.sys("devices/system/cpu"), "cpu")?;
     for (cpu, folder) in &cpus {
         let folder = folder.join("cpufreq");
@@ -163,9 +153,9 @@ pub(super) fn cpufreq(host: &Host, page: &mut Page) -> io::Result<()> {
 
 pub(super) fn loadavg(host: &Host, page: &mut Page) -> io::Result<()> {
     const TABLE: [Metric; 3] = [
-        gauge("node_load1", "1m load average."),
-        gauge("node_load5", "5m load average."),
-        gauge("node_load15", "15m load average."),
+        gauge("node_load1", "Load, averaged over one minute."),
+        gauge("node_load5", "Load, averaged over five minutes."),
+        gauge("node_load15", "Load, averaged over fifteen minutes."),
     ];
     columns(page, read(&host.proc("loadavg"))?.split_ascii_whitespace(), &[], &TABLE)
 }
@@ -173,12 +163,12 @@ pub(super) fn loadavg(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn pressure(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(&str, &str, Metric); 6] = [
-        ("cpu", "some", counter("node_pressure_cpu_waiting_seconds_total", "Total time in seconds that processes have waited for CPU time")),
-        ("io", "some", counter("node_pressure_io_waiting_seconds_total", "Total time in seconds that processes have waited due to IO congestion")),
-        ("io", "full", counter("node_pressure_io_stalled_seconds_total", "Total time in seconds no process could make progress due to IO congestion")),
-        ("memory", "some", counter("node_pressure_memory_waiting_seconds_total", "Total time in seconds that processes have waited for memory")),
-        ("memory", "full", counter("node_pressure_memory_stalled_seconds_total", "Total time in seconds no process could make progress due to memory congestion")),
-        ("irq", "full", counter("node_pressure_irq_stalled_seconds_total", "Total time in seconds no process could make progress due to IRQ congestion")),
+        ("cpu", "some", counter("node_pressure_cpu_waiting_seconds_total", "Seconds in which some tasks waited for a CPU.")),
+        ("io", "some", counter("node_pressure_io_waiting_seconds_total", "Seconds in which some tasks waited for I/O.")),
+        ("io", "full", counter("node_pressure_io_stalled_seconds_total", "Seconds in which all active tasks waited for I/O.")),
+        ("memory", "some", counter("node_pressure_memory_waiting_seconds_total", "Seconds in which some tasks waited for memory.")),
+        ("memory", "full", counter("node_pressure_memory_stalled_seconds_total", "Seconds in which all active tasks waited for memory.")),
+        ("irq", "full", counter("node_pressure_irq_stalled_seconds_total", "Seconds in which interrupts held all active tasks up.")),
     ];
     for (resource, who, metric) in TABLE {
         let file = match read(&host.proc("pressure").join(resource)) {
@@ -198,9 +188,9 @@ pub(super) fn pressure(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn schedstat(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [Metric; 3] = [
-        counter("node_schedstat_running_seconds_total", "Number of seconds CPU spent running a process.").times(1e-9),
-        counter("node_schedstat_waiting_seconds_total", "Number of seconds spent by processing waiting for this CPU.").times(1e-9),
-        counter("node_schedstat_timeslices_total", "Number of timeslices executed by CPU."),
+        counter("node_schedstat_running_seconds_total", "Seconds that tasks have run on the CPU.").times(1e-9),
+        counter("node_schedstat_waiting_seconds_total", "Seconds that tasks have spent in the CPU's run queue.").times(1e-9),
+        counter("node_schedstat_timeslices_total", "Turns that tasks have had on the CPU."),
     ];
     for line in read(&host.proc("schedstat"))?.lines() {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -215,9 +205,12 @@ pub(super) fn schedstat(host: &Host, page: &mut Page) -> io::Result<()> {
 
 pub(super) fn softnet(host: &Host, page: &mut Page) -> io::Result<()> {
     const TABLE: [Metric; 3] = [
-        counter("node_softnet_processed_total", "Number of processed packets"),
-        counter("node_softnet_dropped_total", "Number of dropped packets"),
-        counter("node_softnet_times_squeezed_total", "Number of times processing packets ran out of quota"),
+        counter("node_softnet_processed_total", "Received packets that the CPU has handled."),
+        counter("node_softnet_dropped_total", "Received packets that the CPU's full backlog has lost."),
+        counter(
+            "node_softnet_times_squeezed_total",
+            "Times that the CPU's budget ended before the received packets did.",
+        ),
     ];
     for (cpu, line) in read(&host.proc("net/softnet_stat"))?.lines().enumerate() {
         for (field, metric) in line.split_ascii_whitespace().zip(TABLE) {
@@ -230,12 +223,12 @@ pub(super) fn softnet(host: &Host, page: &mut Page) -> io::Result<()> {
 pub(super) fn stat(host: &Host, page: &mut Page) -> io::Result<()> {
     #[rustfmt::skip]
     const TABLE: [(&str, Metric); 6] = [
-        ("intr", counter("node_intr_total", "Total number of interrupts serviced.")),
-        ("ctxt", counter("node_context_switches_total", "Total number of context switches.")),
-        ("processes", counter("node_forks_total", "Total number of forks.")),
-        ("btime", gauge("node_boot_time_seconds", "Node boot time, in unixtime.")),
-        ("procs_running", gauge("node_procs_running", "Number of processes in runnable state.")),
-        ("procs_blocked", gauge("node_procs_blocked", "Number of processes blocked waiting for I/O to complete.")),
+        ("intr", counter("node_intr_total", "Interrupts since the boot.")),
+        ("ctxt", counter("node_context_switches_total", "Switches between tasks since the boot.")),
+        ("processes", counter("node_forks_total", "Processes and threads created since the boot.")),
+        ("btime", gauge("node_boot_time_seconds", "Unix time at which the machine booted.")),
+        ("procs_running", gauge("node_procs_running", "Tasks that run or are ready to run.")),
+        ("procs_blocked", gauge("node_procs_blocked", "Tasks that wait for I/O.")),
     ];
     for line in read(&host.proc("stat"))?.lines() {
         let mut fields = line.split_ascii_whitespace();

@@ -30,40 +30,40 @@ const FIGURES: &[Figure] = &[
     (
         "Timer",
         "LastTriggerUSec",
-        gauge("node_systemd_timer_last_trigger_seconds", "Seconds since epoch of last trigger.").times(1e-6),
+        gauge("node_systemd_timer_last_trigger_seconds", "Unix time at which the timer last fired.")
+            .times(1e-6),
     ),
     (
         "Socket",
         "NAccepted",
         counter(
             "node_systemd_socket_accepted_connections_total",
-            "Total number of accepted socket connections",
+            "Connections that the socket unit has accepted.",
         ),
     ),
     (
         "Socket",
         "NConnections",
-        gauge("node_systemd_socket_current_connections", "Current number of socket connections"),
+        gauge("node_systemd_socket_current_connections", "Connections that the socket unit has open."),
     ),
     (
         "Socket",
         "NRefused",
         // node_exporter also exports this as a gauge.
-        gauge("node_systemd_socket_refused_connections_total", "Total number of refused socket connections"),
+        gauge(
+            "node_systemd_socket_refused_connections_total",
+            "Connections that the socket unit has refused.",
+        ),
     ),
 ];
 const RESTARTS: Figure = (
     "Service",
     "NRestarts",
-    counter("node_systemd_service_restart_total", "Service unit count of Restart triggers"),
+    counter("node_systemd_service_restart_total", "Times that systemd has restarted the service."),
 );
 const TASKS: &[Figure] = &[
-    (
-        "Service",
-        "TasksCurrent",
-        gauge("node_systemd_unit_tasks_current", "Current number of tasks per Systemd unit"),
-    ),
-    ("Service", "TasksMax", gauge("node_systemd_unit_tasks_max", "Maximum number of tasks per Systemd unit")),
+    ("Service", "TasksCurrent", gauge("node_systemd_unit_tasks_current", "Tasks that the unit has.")),
+    ("Service", "TasksMax", gauge("node_systemd_unit_tasks_max", "Tasks that the unit may have.")),
 ];
 
 /// An entry of `ListUnits`: name, description, load state, active state, sub state, the unit that
@@ -112,7 +112,7 @@ impl Manager {
     async fn collect(&self, wanted: &Systemd, page: &mut Page) -> zbus::Result<()> {
         let version = self.property(MANAGER, "Manager", "Version").await?;
         let version = text(&version);
-        gauge("node_systemd_version", "Detected systemd version").put(
+        gauge("node_systemd_version", "The version of systemd that runs.").put(
             page,
             &[("version", &version)],
             number(&version),
@@ -122,10 +122,10 @@ impl Manager {
         let listed: Vec<Listed> = reply.body().deserialize()?;
         let mut states: BTreeMap<&str, u32> = STATES.map(|state| (state, 0)).into();
         listed.iter().for_each(|unit| *states.entry(&unit.3).or_default() += 1);
-        let summary = gauge("node_systemd_units", "Summary of systemd unit states");
+        let summary = gauge("node_systemd_units", "Units, by state.");
         states.iter().for_each(|(state, count)| summary.put(page, &[("state", state)], f64::from(*count)));
         let system = self.property(MANAGER, "Manager", "SystemState").await?;
-        let help = "Whether the system is operational (see 'systemctl is-system-running')";
+        let help = "1 if systemd reports the state running.";
         gauge("node_systemd_system_running", help).put(page, &[], f64::from(text(&system) == "running"));
         for (name, _, load_state, state, _, _, object, ..) in &listed {
             if load_state == "loaded" && wanted.units.shows(name) {
@@ -146,7 +146,7 @@ impl Manager {
             _ => None,
         };
         let kind = kind.as_ref().map(text).unwrap_or_default();
-        let metric = gauge("node_systemd_unit_state", "Systemd unit");
+        let metric = gauge("node_systemd_unit_state", "1 for the state that the unit is in.");
         for other in STATES {
             let labels = [("name", name), ("state", other), ("type", &kind)];
             metric.put(page, &labels, f64::from(state == other));
@@ -166,7 +166,7 @@ impl Manager {
                 "active" => self.property(object, "Unit", "ActiveEnterTimestamp").await.ok(),
                 _ => Some(Variant::U64(0)),
             };
-            let help = "Start time of the unit since unix epoch in seconds.";
+            let help = "Unix time at which the unit became active.";
             if let Some(started) = started.as_ref().and_then(figure) {
                 let metric = gauge("node_systemd_unit_start_time_seconds", help).times(1e-6);
                 metric.put(page, &[("name", name)], started);

@@ -13,7 +13,7 @@ use alloy_formats::telemetry::{MetricType, Page};
 use alloy_formats::{Item, Statement, TextFormat, parse_text};
 
 pub(super) fn textfile(host: &Host, page: &mut Page) -> io::Result<()> {
-    let mtime = gauge("node_textfile_mtime_seconds", "Unixtime mtime of textfiles successfully read.");
+    let mtime = gauge("node_textfile_mtime_seconds", "Unix time at which the file was last changed.");
     let mut is_wrong = false;
     if let Some(directory) = &host.arguments.textfile_directory {
         for path in paths(directory, &mut is_wrong) {
@@ -27,8 +27,11 @@ pub(super) fn textfile(host: &Host, page: &mut Page) -> io::Result<()> {
             }
         }
     }
-    gauge("node_textfile_scrape_error", "1 if there was an error opening or reading a file, 0 otherwise")
-        .put(page, &[], f64::from(is_wrong));
+    gauge("node_textfile_scrape_error", "1 if a file was left out because of an error.").put(
+        page,
+        &[],
+        f64::from(is_wrong),
+    );
     Ok(())
 }
 
@@ -83,7 +86,7 @@ fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
         let kind = kinds.get(&sample.family).copied().unwrap_or("untyped");
         let help: Cow<'static, str> = match helps.get(&sample.family) {
             Some(help) => help.clone().into(),
-            None => format!("Metric read from {}", path.display()).into(),
+            None => format!("From the file {}.", path.display()).into(),
         };
         let labels: Vec<_> =
             sample.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();

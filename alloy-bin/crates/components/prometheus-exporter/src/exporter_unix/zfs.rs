@@ -24,7 +24,7 @@ pub(super) fn zfs(host: &Host, page: &mut Page) -> io::Result<()> {
             put(page, &format!("zfs_{name}"), &format!("{file}.{field}"), &[], value)?;
         }
     }
-    let state = gauge("node_zfs_zpool_state", "kstat.zfs.misc.state");
+    let state = gauge("node_zfs_zpool_state", "1 for the state that the pool is in.");
     for (pool, folder) in &pools {
         let labels = [("zpool", pool.as_str())];
         if let Ok(io) = read(&folder.join("io")) {
@@ -79,7 +79,7 @@ fn figures(table: &str) -> impl Iterator<Item = (&str, &str)> {
 
 fn put(page: &mut Page, group: &str, key: &str, labels: &[(&str, &str)], value: &str) -> io::Result<()> {
     let field = key.rsplit('.').next().unwrap_or(key).replace('-', "_");
-    let help = format!("kstat.zfs.misc.{key}");
+    let help = format!("{key} from the statistics of ZFS.");
     named(page, "untyped", &format!("node_{group}_{field}"), help, labels, parse(value)?);
     Ok(())
 }
