@@ -6,7 +6,7 @@
 //! | `arguments.rs` | the arguments |
 //! | `modules.rs`, `client.rs` | the modules in YAML |
 //! | `prober.rs` | answers a scrape: one probe |
-//! | `figures.rs` | the results of a probe |
+//! | `metrics.rs` | the results of a probe |
 //! | `http.rs`, `tcp.rs`, `dns.rs`, `icmp.rs`, `grpc.rs` | the probers |
 //! | `exchange.rs`, `body.rs`, `cookies.rs` | one HTTP request, its answer, and cookies between requests |
 //! | `address.rs`, `connection.rs`, `certificates.rs` | the parts that probers share |
@@ -34,10 +34,10 @@ mod connection;
 mod cookies;
 mod dns;
 mod exchange;
-mod figures;
 mod grpc;
 mod http;
 mod icmp;
+mod metrics;
 mod modules;
 mod prober;
 mod tcp;

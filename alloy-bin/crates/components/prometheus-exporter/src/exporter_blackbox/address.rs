@@ -6,7 +6,7 @@ use std::time::Instant;
 use alloy_component::http_client::addresses;
 use anyhow::{Context, bail};
 
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::IpChoice;
 
 const IP_PROTOCOL: Gauge = ("probe_ip_protocol", "The version of IP that the probe has used: 4 or 6.");
@@ -18,7 +18,7 @@ const ADDRESS_HASH: Gauge = ("probe_ip_addr_hash", "A number that changes when t
 pub(super) async fn choose(
     host: &str,
     choice: IpChoice,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<(IpAddr, f64)> {
     for gauge in [IP_PROTOCOL, LOOKUP_TIME, ADDRESS_HASH] {
         figures.set(gauge, 0.0);
@@ -57,7 +57,7 @@ mod tests {
     #[tokio::test]
     async fn the_preferred_version_of_ip_is_taken() {
         let choose = async |host: &str, prefers_ip4, has_fallback| {
-            let mut figures = Figures::default();
+            let mut figures = ProbeMetrics::default();
             let found = choose(host, IpChoice { prefers_ip4, has_fallback }, &mut figures).await;
             found.map(|(ip, _)| (ip.to_string(), figures.render())).map_err(|error| format!("{error:#}"))
         };

@@ -11,7 +11,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 
 pub(super) const EARLIEST_EXPIRY: Gauge =
     ("probe_ssl_earliest_cert_expiry", "Unix time at which the server's shortest-lived certificate expires.");
@@ -47,7 +47,7 @@ pub(super) fn show(
     connection: &rustls::ClientConnection,
     authorities: &Arc<[CertificateDer<'static>]>,
     is_verified: bool,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     let version = match connection.protocol_version() {
         Some(rustls::ProtocolVersion::TLSv1_2) => "TLS 1.2",

@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::certificates;
-use super::figures::Figures;
+use super::metrics::ProbeMetrics;
 
 /// A stream of bytes in both directions: TCP, TLS, or a tunnel through a proxy.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -41,7 +41,7 @@ pub(super) async fn tls<S: Stream>(
     parts: &ClientParts,
     host: &str,
     protocols: &[&[u8]],
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<TlsStream<S>> {
     let (config, authorities) = parts.tls().await.context("tls_config")?;
     let mut config = rustls::ClientConfig::clone(&config);

@@ -17,7 +17,7 @@ use tokio::net::UdpSocket;
 
 use super::address::choose;
 use super::connection::{self, Stream, lap};
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::{DnsProbe, Pattern, RecordCheck, Transport};
 
 const DURATION: Gauge = ("probe_dns_duration_seconds", "Seconds that each phase of the query has taken.");
@@ -94,7 +94,7 @@ pub(super) async fn probe(
     target: &str,
     dns: &DnsProbe,
     parts: &ClientParts,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     figures.phases(DURATION, &["resolve", "connect", "request"]);
     for gauge in [ANSWERS, AUTHORITIES, ADDITIONALS, SUCCEEDED] {
@@ -118,7 +118,7 @@ pub(super) async fn probe(
         let stream = connection::tcp(to, dns.source_ip_address).await?;
         let mut stream: Box<dyn Stream> = if is_secure {
             // The metrics of this prober do not include certificates.
-            Box::new(connection::tls(stream, parts, host, &[], &mut Figures::default()).await?)
+            Box::new(connection::tls(stream, parts, host, &[], &mut ProbeMetrics::default()).await?)
         } else {
             Box::new(stream)
         };

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use url::Url;
 
 use super::connection::{self, Stream, lap};
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 
 pub(super) const DURATION: Gauge =
     ("probe_http_duration_seconds", "Seconds that each phase has taken, with those of redirects.");
@@ -41,13 +41,17 @@ pub(super) struct Answer {
     /// The time at which the head of the answer came.
     pub(super) came: Instant,
     /// The certificates and the version of TLS, if the connection is secure.
-    pub(super) secure: Option<Figures>,
+    pub(super) secure: Option<ProbeMetrics>,
     pub(super) _connection: AbortOnDropHandle<()>,
 }
 
 impl Visit {
     /// Connects and sends the request. Each phase that ends is added to the figures.
-    pub(super) async fn send(self, parts: &ClientParts, figures: &mut Figures) -> anyhow::Result<Answer> {
+    pub(super) async fn send(
+        self,
+        parts: &ClientParts,
+        figures: &mut ProbeMetrics,
+    ) -> anyhow::Result<Answer> {
         let mut begun = Instant::now();
         let is_secure = self.url.scheme() == "https";
         let uri: Uri = self.url.as_str().parse().context("the URL")?;
@@ -81,7 +85,7 @@ impl Visit {
         let (mut is_http2, mut secure) = (false, None);
         if is_secure {
             let protocols: &[&[u8]] = if parts.uses_http2() { &[b"h2", b"http/1.1"] } else { &[] };
-            let mut shown = Figures::default();
+            let mut shown = ProbeMetrics::default();
             let encrypted = connection::tls(stream, parts, &self.server_name, protocols, &mut shown).await?;
             figures.phase(DURATION, "tls", lap(&mut begun));
             is_http2 = encrypted.get_ref().1.alpn_protocol() == Some(b"h2");

@@ -11,7 +11,7 @@ use url::Url;
 use super::address::choose;
 use super::certificates::{CHAIN_EXPIRY, EARLIEST_EXPIRY};
 use super::connection::{self, Stream, lap};
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::GrpcProbe;
 
 const DURATION: Gauge = ("probe_grpc_duration_seconds", "Seconds that each phase of the call has taken.");
@@ -44,7 +44,7 @@ pub(super) async fn probe(
     target: &str,
     grpc: &GrpcProbe,
     parts: &ClientParts,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     figures.phases(DURATION, &["resolve"]);
     for gauge in [IS_SECURE, STATUS, EARLIEST_EXPIRY] {
@@ -66,7 +66,7 @@ pub(super) async fn probe(
     }
     let asked = async {
         let stream = connection::tcp((ip, port).into(), None).await?;
-        let mut shown = Figures::default();
+        let mut shown = ProbeMetrics::default();
         let stream: Box<dyn Stream> = if is_secure {
             Box::new(connection::tls(stream, parts, host, &[b"h2"], &mut shown).await?)
         } else {

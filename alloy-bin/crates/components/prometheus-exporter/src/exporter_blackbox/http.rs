@@ -13,7 +13,7 @@ use super::address::choose;
 use super::body;
 use super::cookies::Cookies;
 use super::exchange::{Answer, DURATION, Visit};
-use super::figures::{FAILED_DUE_TO_REGEX, Figures, Gauge};
+use super::metrics::{FAILED_DUE_TO_REGEX, Gauge, ProbeMetrics};
 use super::modules::{HeaderMatch, HttpProbe, Pattern};
 
 const CONTENT_LENGTH: Gauge =
@@ -37,7 +37,7 @@ pub(super) async fn probe(
     http: &HttpProbe,
     parts: &ClientParts,
     hostname: Option<&str>,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     for gauge in [CONTENT_LENGTH, BODY_LENGTH, REDIRECTS, IS_SECURE, STATUS, VERSION, FAILED_DUE_TO_REGEX] {
         figures.set(gauge, 0.0);
@@ -108,7 +108,7 @@ async fn follow(
     mut visit: Visit,
     http: &HttpProbe,
     parts: &ClientParts,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<(Method, Answer)> {
     let follows = http.no_follow_redirects.map_or(parts.follows_redirects(), |stays| !stays);
     let mut cookies = Cookies::default();
@@ -180,7 +180,7 @@ fn content_length(response: &Response<Incoming>, method: &Method) -> f64 {
 }
 
 /// Reads the body, and checks everything. The first problem is the reason for a failure.
-async fn check(answer: Answer, http: &HttpProbe, figures: &mut Figures) -> anyhow::Result<()> {
+async fn check(answer: Answer, http: &HttpProbe, figures: &mut ProbeMetrics) -> anyhow::Result<()> {
     let Answer { response, came, secure, _connection } = answer;
     let (parts, stream) = response.into_parts();
     let status = parts.status.as_u16();

@@ -20,7 +20,7 @@ use tokio::net::UdpSocket;
 
 use super::address::choose;
 use super::connection::lap;
-use super::figures::{Figures, Gauge};
+use super::metrics::{Gauge, ProbeMetrics};
 use super::modules::IcmpProbe;
 
 const DURATION: Gauge = ("probe_icmp_duration_seconds", "Seconds that each phase of the ping has taken.");
@@ -31,7 +31,7 @@ const PAYLOAD: &[u8] = b"Prometheus Blackbox Exporter";
 /// The TTL of a request, unless another is configured.
 const TTL: u8 = 64;
 
-pub(super) async fn probe(target: &str, icmp: &IcmpProbe, figures: &mut Figures) -> anyhow::Result<()> {
+pub(super) async fn probe(target: &str, icmp: &IcmpProbe, figures: &mut ProbeMetrics) -> anyhow::Result<()> {
     figures.phases(DURATION, &["resolve", "setup", "rtt"]);
     let (ip, seconds) = choose(target, icmp.ip(), figures).await?;
     figures.phase(DURATION, "resolve", seconds);

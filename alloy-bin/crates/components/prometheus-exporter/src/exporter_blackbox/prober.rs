@@ -9,7 +9,7 @@ use anyhow::{anyhow, bail};
 use http::{HeaderMap, StatusCode};
 use url::form_urlencoded;
 
-use super::figures::{DURATION, Figures, SUCCESS};
+use super::metrics::{DURATION, ProbeMetrics, SUCCESS};
 use super::modules::{Module, Modules, Probe};
 use super::{dns, grpc, http as http_prober, icmp, tcp};
 
@@ -69,7 +69,7 @@ impl Prober {
         let timeout = timeout(&request.headers, module.timeout, self.offset)
             .ok_or_else(|| refuse(format!("{TIMEOUT_HEADER} is not a number of seconds")))?;
 
-        let (begun, mut figures) = (Instant::now(), Figures::default());
+        let (begun, mut figures) = (Instant::now(), ProbeMetrics::default());
         let probe = tokio::time::timeout(timeout, probe(&key.0, module, hostname.as_deref(), &mut figures));
         let outcome = probe.await.unwrap_or_else(|_| Err(anyhow!("not finished within {timeout:?}")));
         figures.set(DURATION, begun.elapsed().as_secs_f64());
@@ -115,7 +115,7 @@ async fn probe(
     target: &str,
     module: &Module,
     hostname: Option<&str>,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     if target.chars().any(char::is_control) {
         bail!("the target has control characters");

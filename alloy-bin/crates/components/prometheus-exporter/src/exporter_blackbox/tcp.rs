@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::address::choose;
 use super::connection::{self, Stream};
-use super::figures::{FAILED_DUE_TO_REGEX, Figures};
+use super::metrics::{FAILED_DUE_TO_REGEX, ProbeMetrics};
 use super::modules::{Pattern, TcpProbe};
 
 /// The maximum length of a line, the same as in blackbox_exporter.
@@ -19,7 +19,7 @@ pub(super) async fn probe(
     tcp: &TcpProbe,
     parts: &ClientParts,
     hostname: Option<&str>,
-    figures: &mut Figures,
+    figures: &mut ProbeMetrics,
 ) -> anyhow::Result<()> {
     figures.set(FAILED_DUE_TO_REGEX, 0.0);
     let (host, port) = host_and_port(target).with_context(|| format!("{target:?} is not HOST:PORT"))?;

@@ -16,9 +16,9 @@ type Labels = Vec<(&'static str, String)>;
 
 /// The gauges of a probe by name and labels.
 #[derive(Default)]
-pub(super) struct Figures(BTreeMap<(Gauge, Labels), f64>);
+pub(super) struct ProbeMetrics(BTreeMap<(Gauge, Labels), f64>);
 
-impl Figures {
+impl ProbeMetrics {
     /// Sets a gauge without labels.
     pub(super) fn set(&mut self, gauge: Gauge, value: f64) {
         self.labelled(gauge, &[], value);
@@ -47,7 +47,7 @@ impl Figures {
     }
 
     /// Adds the gauges of `other`.
-    pub(super) fn extend(&mut self, other: &Figures) {
+    pub(super) fn extend(&mut self, other: &ProbeMetrics) {
         self.0.extend(other.0.iter().map(|(key, value)| (key.clone(), *value)));
     }
 
