@@ -27,6 +27,7 @@
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
 //! | `budget.rs` | the disk space that all logs may use together |
 //! | `options.rs` | everything that a component configures |
+//! | `flush_limit.rs` | how long an outbox continues to send after it is told to stop |
 //! | `block.rs` | the `endpoint` and `wal` blocks of the configuration |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
@@ -50,6 +51,7 @@ mod clearance;
 mod client;
 mod custody;
 mod delivery;
+mod flush_limit;
 mod group;
 mod journal;
 mod keeper;
@@ -91,6 +93,7 @@ pub use clearance::{Clear, Clearance};
 
 pub use block::{EndpointBlock, WalBlock};
 pub use budget::{MaxSize, limit_logs};
+pub use flush_limit::FlushLimit;
 pub use journal::{Found, Journal, Staged};
 pub use open_logs::logs_have_room;
 pub use options::{
@@ -255,15 +258,15 @@ impl Outbox {
         }
     }
 
-    /// Sends until `stop` is cancelled, then continues for at most the time that `flush` returns at
+    /// Sends until `stop` is cancelled, then continues for at most the time that `flush` gives at
     /// that moment. Records that are left stay in the log for the next start. A member that leaves its cluster hands
     /// them to another member.
-    pub async fn run(&self, stop: CancellationToken, flush: impl Fn() -> Duration) {
+    pub async fn run(&self, stop: CancellationToken, flush: impl FlushLimit) {
         let work = async move {
             let own = self.sender.start();
             self.logs.start().await;
             self.logs.remove_delivered_until(stop.cancelled()).await;
-            let patience = flush();
+            let patience = flush.limit();
             self.stop(own, patience).await;
         };
         let order = async {

@@ -105,7 +105,7 @@ impl Role {
     }
 
     /// Returns the kinds of objects that are always read for this role.
-    fn selectable(self) -> &'static [Role] {
+    pub fn selectable(self) -> &'static [Role] {
         match self {
             Role::Node => &[Role::Node],
             Role::Pod => &[Role::Pod],
