@@ -1,5 +1,5 @@
-//! The storage folder that an agent of version 0.1.0 has left: this version delivers what waits in its logs, and goes on
-//! where the old one has stopped reading and scraping. `fixtures/storage/0.1.0` has the folder, with its files compressed.
+//! The storage folders that released agents have left: this version delivers what waits in their logs, and continues
+//! where they stopped reading and scraping. `fixtures/storage` has the folders, with their files compressed.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -43,8 +43,17 @@ fn unpack(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_0_1_0_has_stored_is_delivered_and_continued() {
+    check_release("0.1.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_20f842f_has_stored_is_delivered_and_continued() {
+    check_release("20f842f").await;
+}
+
+async fn check_release(release: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage/0.1.0");
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage").join(release);
     unpack(&fixture, folder.path());
     let log = folder.path().join("app.log");
     let old = std::fs::read_to_string(&log).expect("a text");

@@ -312,7 +312,7 @@ fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::recorded::recorded;
+    use crate::recorded::{SESSION_20F842F, recorded, session};
 
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {
@@ -338,6 +338,17 @@ mod tests {
             let bytes = recorded(&format!("handover/{name}"));
             assert_eq!(Message::decode(&bytes), Ok(message.clone()), "{name}");
             assert_eq!(message.encode(), bytes, "{name}");
+        }
+    }
+
+    #[test]
+    fn messages_of_20f842f_are_read_and_written() {
+        let mut messages = session(SESSION_20F842F);
+        messages.retain(|received| !["packet", "state"].contains(&received.kind));
+        assert_eq!(messages.len(), 77);
+        for received in messages {
+            let message = Message::decode(&received.bytes).expect("readable");
+            assert_eq!(message.encode(), received.bytes, "{message:?}");
         }
     }
 

@@ -1,5 +1,5 @@
-//! Packets and states of version 0.1.0: this version reads them, and writes the same to members of
-//! that version.
+//! Packets and states of released versions: this version reads them, and writes the same to members
+//! of version 0.1.0.
 
 use std::net::IpAddr;
 use std::num::NonZeroU8;
@@ -12,7 +12,7 @@ use super::sync::{FullState, SyncKind};
 use crate::codec::{self, Attributes};
 use crate::node::{Identity, Life};
 use crate::packet::{self, Head, PacketKind, cluster_hash};
-use crate::recorded::{bytes, recorded};
+use crate::recorded::{Received, SESSION_20F842F, recorded, session};
 use crate::seal::{KeyRing, Sealer};
 use crate::versions::Versions;
 use crate::{ClusterEvent, Member, Node, Phase, Refused, Swim, SwimConfig, Timing};
@@ -133,25 +133,13 @@ fn full_states() {
 #[test]
 fn a_session() {
     let start = Instant::now();
-    let node = |name: &str, last, incarnation| Node {
-        name: name.into(),
-        address: ([10, 0, 0, last], 7946).into(),
-        incarnation,
-    };
-    let me = Member { phase: Phase::Active, ..Member::new(node("a", 1, 100)) };
-    let config = SwimConfig { cluster: CLUSTER.into(), me, timing: Timing::lan(), seed: 1, keys: None };
-    let mut swim = Swim::new(start, config).expect("valid");
-    for line in include_str!("../../fixtures/0.1.0/session.txt").lines().skip(1) {
-        let [ms, kind, from, message] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
-        let now = start + Duration::from_millis(ms.parse().expect("a number"));
+    let mut swim = swim_of_a(start, 100);
+    for received in session(include_str!("../../fixtures/0.1.0/session.txt")) {
+        let now = start + Duration::from_millis(received.at_ms);
         while let Some(due) = swim.poll_deadline().filter(|due| *due <= now) {
             swim.handle_timeout(due);
         }
-        let last = from.as_bytes()[0] - b'a' + 1;
-        match kind {
-            "packet" => swim.handle_packet(now, ([10, 0, 0, last], 7946).into(), &bytes(message)),
-            _ => swim.handle_message(now, &from.into(), &bytes(message)),
-        }
+        receive(&mut swim, now, &received);
     }
     assert_eq!(swim.refused(), Refused::default());
     let b = Member {
@@ -166,4 +154,47 @@ fn a_session() {
     assert_eq!(swim.view().member(&"b".into()), Some(&b));
     let events: Vec<_> = std::iter::from_fn(|| swim.poll_event()).collect();
     assert!(events.contains(&ClusterEvent::MemberLeft(node("c", 3, 300))), "{events:?}");
+}
+
+/// Two agents of 20f842f joined, and `c` left. No timer runs, because nobody would answer this node's probes.
+#[test]
+fn a_session_of_20f842f() {
+    let start = Instant::now();
+    let mut swim = swim_of_a(start, 1_798_237_091_377);
+    let mut most_members = 0;
+    for received in session(SESSION_20F842F) {
+        receive(&mut swim, start + Duration::from_millis(received.at_ms), &received);
+        most_members = most_members.max(swim.view().members().len());
+    }
+    assert_eq!(swim.refused(), Refused::default());
+    assert_eq!((most_members, swim.view().members().len()), (3, 2), "{:?}", swim.view());
+    let view = swim.view();
+    let b = view.member(&"b".into()).expect("b stays");
+    assert_eq!(b.phase, Phase::Active);
+    assert_eq!(&*b.version, "0.1.0");
+    let events: Vec<_> = std::iter::from_fn(|| swim.poll_event()).collect();
+    let has_left = events
+        .iter()
+        .any(|event| matches!(event, ClusterEvent::MemberLeft(node) if node.name.as_str() == "c"));
+    assert!(has_left, "{events:?}");
+}
+
+fn node(name: &str, last: u8, incarnation: u64) -> Node {
+    Node { name: name.into(), address: ([10, 0, 0, last], 7946).into(), incarnation }
+}
+
+fn swim_of_a(now: Instant, incarnation: u64) -> Swim {
+    let me = Member { phase: Phase::Active, ..Member::new(node("a", 1, incarnation)) };
+    let config = SwimConfig { cluster: CLUSTER.into(), me, timing: Timing::lan(), seed: 1, keys: None };
+    Swim::new(now, config).expect("valid")
+}
+
+/// Passes on packets and states. The messages of channels are not for the membership protocol.
+fn receive(swim: &mut Swim, now: Instant, received: &Received) {
+    let last = received.from.as_bytes()[0] - b'a' + 1;
+    match received.kind {
+        "packet" => swim.handle_packet(now, ([10, 0, 0, last], 7946).into(), &received.bytes),
+        "state" => swim.handle_message(now, &received.from.into(), &received.bytes),
+        _ => {}
+    }
 }
