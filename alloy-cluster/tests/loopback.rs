@@ -100,12 +100,17 @@ async fn three_nodes_meet_talk_and_part() {
 
 #[tokio::test]
 async fn links_arrive_through_a_port_shared_with_the_caller() {
-    let listener = TcpListener::bind(any_port()).await.expect("loopback binds");
-    let address = listener.local_addr().expect("bound");
-    let node = Node { name: "shared".into(), address, incarnation: 1 };
-    let config = ClusterConfig::new("loopback", node);
-    let Ok((shared, driver)) = bind(config, address, LinkListen::Shared).await else {
-        return; // The port is free for TCP but used for UDP, so this run cannot test anything.
+    // A port that is free for TCP may be used for UDP.
+    let mut tries = 0;
+    let (listener, address, (shared, driver)) = loop {
+        let listener = TcpListener::bind(any_port()).await.expect("loopback binds");
+        let address = listener.local_addr().expect("bound");
+        let node = Node { name: "shared".into(), address, incarnation: 1 };
+        match bind(ClusterConfig::new("loopback", node), address, LinkListen::Shared).await {
+            Ok(bound) => break (listener, address, bound),
+            Err(error) => assert!(tries < 10, "{error}"),
+        }
+        tries += 1;
     };
     let run = tokio::spawn(driver.run());
     let accepting = shared.clone();

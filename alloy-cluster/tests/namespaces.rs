@@ -1,10 +1,9 @@
 //! Ten processes in ten network namespaces: one is killed, one is stopped with SIGSTOP, and a
 //! partition drops packets and ends again.
 //!
-//! The test needs root and `ip`. Without them, it prints the reason and passes. `tc netem` creates
-//! loss and delay. If the kernel does not support it, the nodes drop and delay their own datagrams,
-//! and their streams are not delayed. The namespaces are named after the process id, and are always
-//! removed at the end.
+//! The test needs root and `ip`. `tc netem` creates loss and delay. If the kernel does not support it,
+//! the nodes drop and delay their own datagrams, and their streams are not delayed. The namespaces are
+//! named after the process id, and are always removed at the end.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -228,14 +227,12 @@ impl Drop for Lab {
 }
 
 #[test]
+#[ignore = "needs root and `ip`"]
 fn ten_processes_survive_kill_stop_and_partition() {
     if std::env::var(NODE_VARIABLE).is_ok() {
         return;
     }
-    let mut lab = match Lab::new() {
-        Ok(lab) => lab,
-        Err(reason) => return println!("skipped: {reason}"),
-    };
+    let mut lab = Lab::new().expect("namespaces can be made");
     lab.start();
     let all: Vec<usize> = (0..NODES).collect();
     lab.until("ten find each other", &all, &all);

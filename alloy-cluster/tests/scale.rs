@@ -10,7 +10,7 @@
 //! - `CLUSTER_WARM=10000`: the size of a cluster that is already running
 //! - `CLUSTER_CRASHES=5`: the number of crashes in that cluster
 //!
-//! The tables in `docs/benchmarks.md` are the output of these tests with `--nocapture` and
+//! The tables in `docs/benchmarks.md` are the output of these tests with `--ignored`, `--nocapture` and
 //! `--release`.
 
 use std::time::{Duration, Instant};
@@ -92,6 +92,7 @@ fn max(times: &[Duration]) -> Duration {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn many_nodes_boot_and_know_of_crash_join_and_leave_in_time() {
     let size = from_environment("CLUSTER_SCALE", 100);
     let mut all = Vec::new();
@@ -133,6 +134,7 @@ fn many_nodes_boot_and_know_of_crash_join_and_leave_in_time() {
 /// time. `CLUSTER_WARM=10000` sets the number of nodes, and `CLUSTER_CRASHES=8` the number of
 /// crashes, one after the other.
 #[test]
+#[ignore = "a long seeded run"]
 fn a_crash_in_a_cluster_that_runs_is_known_to_all_in_time() {
     let size = from_environment("CLUSTER_WARM", 200);
     let began = Instant::now();
@@ -186,6 +188,7 @@ fn tolerated(timing: &Timing) -> Duration {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn profiles_keep_what_their_documentation_says() {
     println!(
         "| profile | first of 3 knows, mean | max | first of 10, mean | max | all of 100 know, mean | max | stall forgiven | packets/s | B/s |"
@@ -234,6 +237,7 @@ fn profiles_keep_what_their_documentation_says() {
 /// Packet loss alone must not cause any member to be declared down: 0 cases in 1,000 node hours,
 /// which `CLUSTER_HOURS=1000` runs.
 #[test]
+#[ignore = "a long seeded run"]
 fn loss_alone_declares_nobody_down() {
     for lost in [10, 50] {
         let size = 50;

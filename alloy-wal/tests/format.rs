@@ -19,8 +19,7 @@ fn fixture() -> PathBuf {
 
 /// Creates the fixture. A new version of the format gets its own fixture; this one is never written
 /// again.
-#[test]
-#[ignore = "wrote the fixture"]
+#[expect(dead_code, reason = "it shows what the fixture contains")]
 fn write_the_fixture() -> Result<()> {
     let log = Log::open(fixture(), small_options())?;
     let first = log.consumer("first", Start::Oldest)?;

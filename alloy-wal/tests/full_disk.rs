@@ -1,6 +1,5 @@
 //! Tests on a real file system that is full: a tmpfs of four megabytes, mounted by the test.
-//! Without the right to mount, the test says so and passes; `faults.rs` has the same tests on a
-//! disk in memory.
+//! They need the right to mount; `faults.rs` has the same tests on a disk in memory.
 
 use std::fs::File;
 use std::io::Write;
@@ -19,19 +18,15 @@ static ALONE: Mutex<()> = Mutex::new(());
 struct Mounted(tempfile::TempDir, #[expect(dead_code)] MutexGuard<'static, ()>);
 
 impl Mounted {
-    fn new(bytes: u64) -> Option<Mounted> {
+    fn new(bytes: u64) -> Mounted {
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let options = format!("size={bytes}");
         let arguments = ["-t", "tmpfs", "-o", &options, "tmpfs"];
-        let status = Command::new("mount").args(arguments).arg(directory.path()).output();
-        match status {
-            Ok(output) if output.status.success() => Some(Mounted(directory, alone)),
-            other => {
-                println!("skipped: cannot mount a tmpfs: {other:?}");
-                None
-            }
-        }
+        let output =
+            Command::new("mount").args(arguments).arg(directory.path()).output().expect("there is mount");
+        assert!(output.status.success(), "cannot mount a tmpfs: {output:?}");
+        Mounted(directory, alone)
     }
 }
 
@@ -122,8 +117,9 @@ fn run(directory: &Path) {
 }
 
 #[test]
+#[ignore = "needs root, to mount a file system"]
 fn a_read_only_file_system_is_an_error_that_says_so() {
-    let Some(mounted) = Mounted::new(4 << 20) else { return };
+    let mounted = Mounted::new(4 << 20);
     let log = Log::open(mounted.0.path(), options()).expect("opens");
     append(&log, 10).expect("room");
     log.close().expect("the disk works");
@@ -140,8 +136,8 @@ fn a_read_only_file_system_is_an_error_that_says_so() {
 }
 
 #[test]
+#[ignore = "needs root, to mount a file system"]
 fn a_full_file_system_refuses_without_a_signal_and_without_losing_anything() {
-    if let Some(mounted) = Mounted::new(4 << 20) {
-        run(mounted.0.path());
-    }
+    let mounted = Mounted::new(4 << 20);
+    run(mounted.0.path());
 }

@@ -111,6 +111,7 @@ async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn the_share_of_a_member_without_the_component_is_scraped_and_reported() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let targets = Targets::start(30, 1).await.expect("a port");

@@ -256,6 +256,7 @@ fn deprecated_names_are_the_same_functions() {
 }
 
 #[test]
+#[ignore = "very large inputs, which take long"]
 fn an_expression_makes_no_more_than_its_share_of_memory() {
     const LARGE: &str = "the result is too large: an expression may make 128 MiB";
     let doubled = (0..60).fold("\"a\"".to_owned(), |text, _| format!("replace({text}, \"a\", \"aa\")"));

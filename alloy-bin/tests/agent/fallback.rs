@@ -47,6 +47,7 @@ fn up(recorded: &Recorded, target: usize) -> Vec<(i64, f64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn a_target_that_only_its_owner_cannot_reach_is_scraped_by_another_until_it_can() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (receiver, targets) =

@@ -147,6 +147,7 @@ fn the_test_has_every_component_with_a_log() {
 }
 
 #[test]
+#[ignore = "a long drill in real time"]
 fn every_kind_of_log_goes_to_a_member_that_stays() {
     let addresses = free_addresses(12).expect("free ports");
     let (members, store) = (addresses[..2].to_vec(), addresses[2..7].to_vec());

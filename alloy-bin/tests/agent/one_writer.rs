@@ -109,6 +109,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a long drill in real time"]
 async fn every_counter_is_exact_although_a_member_restarts() {
     let mut cluster = Cluster::start(["a"; MEMBERS]).await;
     cluster.send(9, &[0, 1, 2]);

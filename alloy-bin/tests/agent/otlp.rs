@@ -241,6 +241,7 @@ fn send(address: SocketAddr, name: usize, stop: &AtomicBool) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "a long drill in real time"]
 fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let endpoint = Endpoint::start();
@@ -304,6 +305,7 @@ fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
 
 /// The same through `otelcol.exporter.loki` to a receiver of Loki pushes that goes and comes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a long drill in real time"]
 async fn lines_that_were_acknowledged_arrive_at_loki_although_the_agent_is_killed() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let receiver = Receiver::start().await.expect("a free port");

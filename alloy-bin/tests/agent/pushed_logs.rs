@@ -90,6 +90,7 @@ fn arrived(recorded: &Recorded) -> BTreeMap<String, Vec<i64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn what_one_agent_pushes_to_another_that_is_killed_arrives_once_by_lokis_rule() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let receiver = Receiver::start().await.expect("a free port");

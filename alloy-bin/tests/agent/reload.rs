@@ -24,6 +24,7 @@ const FILES: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn a_hundred_reloads_under_load_lose_and_double_nothing() {
     let mut chance = Chance::from_environment();
     println!("seed {} (RELOAD_SEED repeats it)", chance.0);

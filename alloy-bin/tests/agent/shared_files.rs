@@ -221,6 +221,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn positions_survive_a_kill_of_all_members_in_an_outage_and_the_loss_of_one_volume() {
     let mut cluster = Cluster::start().await;
     cluster.receiver.answer(Answer::AcceptButSay(503));
@@ -241,6 +242,7 @@ async fn positions_survive_a_kill_of_all_members_in_an_outage_and_the_loss_of_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn the_bookmarks_of_a_release_without_states_are_used_even_with_new_labels() {
     let mut cluster = Cluster::start().await;
     // After a rollback, the states are outdated and the bookmarks lack the mark of a run with states.
@@ -261,6 +263,7 @@ async fn the_bookmarks_of_a_release_without_states_are_used_even_with_new_labels
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn new_labels_that_reach_one_member_after_the_other_lose_and_repeat_no_line() {
     let mut cluster = Cluster::start().await;
     // The second change brings the first labels back, while the endpoint stores lines without saying so.

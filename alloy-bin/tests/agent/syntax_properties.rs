@@ -178,6 +178,7 @@ fn secret_expression() -> impl Strategy<Value = String> {
 }
 
 #[test]
+#[ignore = "very large inputs, which take long"]
 fn deep_nesting_is_an_error_and_no_stack_overflow() {
     for (open, close) in
         [("(", ")"), ("[", "]"), ("{a=", "}"), ("a(", ")"), ("a[", "]"), ("-", ""), ("!", ""), ("2^", "")]
@@ -200,6 +201,7 @@ fn long_rows_are_not_deep() {
 
 /// Texts that would cost the square of their length if something looked back over all of it.
 #[test]
+#[ignore = "very large inputs, which take long"]
 fn time_grows_with_the_length_of_the_text() {
     type Trap = (&'static str, fn(usize) -> String);
     let traps: &[Trap] = &[

@@ -1,6 +1,5 @@
 //! `prometheus.exporter.unix` beside a real node_exporter: of the same made-up machine both must show the same page, and of this
-//! machine too. Without Debian's `prometheus-node-exporter` (or a `node_exporter` in the path) only what the made-up machine is
-//! known to have is looked for, and the test says so.
+//! machine too. The comparisons need `promtool`, and Debian's `prometheus-node-exporter` or a `node_exporter` in the path.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -100,15 +99,14 @@ struct NodeExporter {
 }
 
 impl NodeExporter {
-    /// `None`: there is none on this machine.
-    fn start(arguments: &[String]) -> Option<Self> {
+    fn start(arguments: &[String]) -> Self {
         let address = free_addresses(1).expect("a free port")[0];
         let program = ["prometheus-node-exporter", "node_exporter"].into_iter().find_map(|name| {
             let mut command = Command::new(name);
             command.arg(format!("--web.listen-address={address}")).args(arguments);
             command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()
-        })?;
-        Some(NodeExporter { program, address })
+        });
+        NodeExporter { program: program.expect("a node_exporter is installed"), address }
     }
 
     fn page(&self) -> String {
@@ -162,10 +160,9 @@ fn plant(root: &Path) {
     }
 }
 
-#[test]
-fn a_made_up_machine_looks_the_same_to_both() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let root = folder.path().join("host");
+/// Creates a made-up machine in `folder/host`, and returns the agent's page for it.
+fn page_of_made_up_machine(folder: &Path) -> String {
+    let root = folder.join("host");
     plant(&root);
     let at = |name: &str| root.join(name).display().to_string();
     let block = format!(
@@ -193,8 +190,13 @@ fn a_made_up_machine_looks_the_same_to_both() {
         udev = at("udev"),
         textfile = at("textfile"),
     );
-    let agent = agent(folder.path(), &block);
-    let ours = page_of(&agent);
+    page_of(&agent(folder, &block))
+}
+
+#[test]
+fn the_page_has_the_values_of_a_made_up_machine() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ours = page_of_made_up_machine(folder.path());
     for line in [
         "node_cpu_seconds_total{cpu=\"1\",mode=\"idle\"} 202",
         "node_processes_threads 5",
@@ -215,7 +217,15 @@ fn a_made_up_machine_looks_the_same_to_both() {
         assert!(ours.lines().any(|other| other == line), "{line} is missing\n{ours}");
     }
     assert!(!ours.contains("left_out"), "{ours}");
+}
 
+#[test]
+#[ignore = "needs node_exporter and promtool"]
+fn a_made_up_machine_looks_the_same_to_both() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ours = page_of_made_up_machine(folder.path());
+    let root = folder.path().join("host");
+    let at = |name: &str| root.join(name).display().to_string();
     let arguments = [
         format!("--path.procfs={}", at("proc")),
         format!("--path.sysfs={}", at("sys")),
@@ -234,9 +244,7 @@ fn a_made_up_machine_looks_the_same_to_both() {
         "--no-collector.timex".to_owned(),
         "--no-collector.selinux".to_owned(),
     ];
-    let Some(node_exporter) = NodeExporter::start(&arguments) else {
-        return eprintln!("SKIPPED: no node_exporter here to compare with");
-    };
+    let node_exporter = NodeExporter::start(&arguments);
     let theirs = node_exporter.page();
     let found = differences(&theirs, &ours, |_, theirs, ours| nearly(theirs, ours));
     assert!(found.is_empty(), "{}\n", found.join("\n"));
@@ -246,6 +254,7 @@ fn a_made_up_machine_looks_the_same_to_both() {
 /// Figures that only grow must lie between two answers of the other; those that stand still must be the same. What comes and goes
 /// between the three answers is looked at again.
 #[test]
+#[ignore = "needs node_exporter and promtool"]
 fn this_machine_looks_the_same_to_both() {
     let fs_types = "^(autofs|binfmt_misc|bpf|cgroup2?|configfs|debugfs|devpts|devtmpfs|fusectl|hugetlbfs|iso9660|mqueue|nsfs|\
                     overlay|proc|procfs|pstore|rpc_pipefs|securityfs|selinuxfs|squashfs|sysfs|tracefs)$";
@@ -257,9 +266,7 @@ fn this_machine_looks_the_same_to_both() {
         format!("--collector.filesystem.fs-types-exclude={fs_types}"),
         r"--collector.diskstats.device-exclude=^(ram|loop|fd|(h|s|v|xv)d[a-z]|nvme\d+n\d+p)\d+$".to_owned(),
     ];
-    let Some(node_exporter) = NodeExporter::start(&arguments) else {
-        return eprintln!("SKIPPED: no node_exporter here to compare with");
-    };
+    let node_exporter = NodeExporter::start(&arguments);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let agent = agent(folder.path(), "cpu {\nguest = true\n}\nnetdev {\naddress_info = true\n}");
     let deadline = Instant::now() + PATIENCE;
@@ -296,20 +303,20 @@ fn this_machine_looks_the_same_to_both() {
 
 /// What promtool finds wrong with node_exporter's names it finds wrong with ours, and nothing else.
 fn same_lints(theirs: &str, ours: &str) {
-    let lint = |page: &str| {
-        let mut promtool = Command::new("promtool")
-            .args(["check", "metrics"])
-            .stdin(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .ok()?;
-        promtool.stdin.take().expect("a pipe").write_all(page.as_bytes()).expect("it reads");
-        let output = promtool.wait_with_output().expect("it ends");
-        Some(String::from_utf8_lossy(&output.stderr).into_owned())
-    };
-    let (Some(theirs), Some(ours)) = (lint(theirs), lint(ours)) else {
-        return eprintln!("SKIPPED: no promtool here");
-    };
+    let theirs = lints(theirs);
+    let ours = lints(ours);
     let more: Vec<&str> = ours.lines().filter(|line| !theirs.lines().any(|other| other == *line)).collect();
     assert!(more.is_empty(), "{more:?}");
+}
+
+fn lints(page: &str) -> String {
+    let mut promtool = Command::new("promtool")
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("promtool is installed");
+    promtool.stdin.take().expect("a pipe").write_all(page.as_bytes()).expect("it reads");
+    let output = promtool.wait_with_output().expect("it ends");
+    String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -17,6 +17,7 @@ const LOG_BYTES: f64 = 5.0 * 1_048_576.0;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn a_full_log_stops_the_files_and_loses_nothing() {
     let _alone = crate::alone().await;
     let folder = tempfile::tempdir().expect("a temporary folder");

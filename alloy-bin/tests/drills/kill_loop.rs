@@ -26,6 +26,7 @@ const TICK: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn an_agent_that_is_killed_again_and_again_loses_nothing() {
     let _alone = crate::alone().await;
     let mut chance = Chance::from_environment();

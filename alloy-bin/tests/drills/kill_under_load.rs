@@ -18,6 +18,7 @@ const BATCH_LINES: u64 = 10_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn a_kill_under_load_costs_no_more_than_what_was_in_flight() {
     let _alone = crate::alone().await;
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -19,6 +19,7 @@ const TICK: Duration = Duration::from_millis(15);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn every_line_arrives_once_whatever_happens_to_files_agent_and_endpoint() {
     let _alone = crate::alone().await;
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());

@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 type Arrived = Arc<Mutex<BTreeMap<String, usize>>>;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn a_trace_is_decided_as_a_whole_although_agents_come_and_go() {
     let _alone = crate::alone().await;
     tokio::task::spawn_blocking(drill).await.expect("no panic");

@@ -118,11 +118,13 @@ async fn nothing_is_lost_in(message: &str, is_newer: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn samples_of_1_0_survive_kills_of_their_receiver() {
     nothing_is_lost_in("prometheus.WriteRequest", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
 async fn samples_of_2_0_survive_kills_of_their_receiver() {
     nothing_is_lost_in("io.prometheus.write.v2.Request", true).await;
 }

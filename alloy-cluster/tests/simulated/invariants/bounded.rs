@@ -30,6 +30,7 @@ fn busiest(before: &[(String, u64)], after: &[(String, u64)]) -> u64 {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn faults_cost_a_bounded_number_of_packets_and_nothing_is_dropped() {
     let (mut worst, mut quiet) = (0, 0);
     for seed in seeds(200) {

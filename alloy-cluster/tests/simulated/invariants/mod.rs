@@ -23,7 +23,7 @@ pub(crate) fn ms(ms: u64) -> Duration {
 }
 
 /// Returns `default` seeds, or as many as `CLUSTER_SEEDS` says: `CLUSTER_SEEDS=2000 cargo test
-/// --release -p alloy-cluster`.
+/// --release -p alloy-cluster --test simulated -- --ignored`.
 pub(crate) fn seeds(default: u64) -> std::ops::Range<u64> {
     let wanted = std::env::var("CLUSTER_SEEDS").ok();
     0..wanted.map_or(default, |text| text.parse().expect("CLUSTER_SEEDS is a number"))

@@ -38,6 +38,7 @@ impl Orphans {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn a_crash_orphans_no_key_for_long() {
     let mut worst = Duration::ZERO;
     for seed in seeds(200) {
@@ -56,6 +57,7 @@ fn a_crash_orphans_no_key_for_long() {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn faults_orphan_no_key_for_long() {
     for seed in seeds(200) {
         let mut chaos = Chaos::settled(seed, NetworkOptions::bad(seed));

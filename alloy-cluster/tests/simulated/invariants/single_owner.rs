@@ -18,6 +18,7 @@ fn doubled(network: &Network) -> Option<String> {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn planned_moves_never_have_two_owners() {
     for seed in seeds(200) {
         let mut chaos = Chaos::settled(seed, NetworkOptions::bad(seed));
@@ -43,6 +44,7 @@ fn planned_moves_never_have_two_owners() {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn after_faults_two_owners_end_soon_and_stay_away() {
     for seed in seeds(200) {
         let mut chaos = Chaos::settled(seed, NetworkOptions::bad(seed));

@@ -43,6 +43,7 @@ impl Acknowledged {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn a_start_is_never_older_than_what_was_acknowledged() {
     let mut starts = 0;
     for seed in seeds(200) {

@@ -89,6 +89,7 @@ fn check(what: &str, act: impl Fn(&mut Chaos, &mut Turns)) {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn a_leave_costs_no_turn() {
     check("leave", |chaos, turns| {
         let name = chaos.some();
@@ -97,6 +98,7 @@ fn a_leave_costs_no_turn() {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn a_join_costs_no_turn() {
     check("join", |chaos, turns| {
         chaos.network.start("newcomer");
@@ -105,6 +107,7 @@ fn a_join_costs_no_turn() {
 }
 
 #[test]
+#[ignore = "a long seeded run"]
 fn a_rolling_restart_costs_no_turn() {
     check("rolling restart", |chaos, turns| {
         for index in 0..NODES {

@@ -10,6 +10,7 @@ use rand::RngExt;
 use super::{Chaos, ms, seeds};
 
 #[test]
+#[ignore = "a long seeded run"]
 fn after_any_faults_views_are_equal_and_keys_are_owned() {
     let mut worst = Duration::ZERO;
     for seed in seeds(200) {

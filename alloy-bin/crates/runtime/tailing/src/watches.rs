@@ -147,17 +147,19 @@ mod tests {
         tokio::time::timeout(Duration::from_secs(20), watches.changed()).await.expect("a change")
     }
 
+    /// Returns a folder in a tmpfs. In a container, `/tmp` is on an overlay, whose files are not watched.
+    fn local_folder() -> tempfile::TempDir {
+        tempfile::tempdir_in("/dev/shm").unwrap()
+    }
+
     #[tokio::test]
     async fn the_first_change_of_a_file_is_told_once() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = local_folder();
         let [one, two] = ["1", "2"].map(|name| folder.path().join(name));
         let [mut first, mut second] = [&one, &two].map(|path| std::fs::File::create(path).unwrap());
         let mut watches = Watches::new().unwrap();
         let setter = watches.setter();
-        let Some(watch) = setter.set(&one) else {
-            eprintln!("did not run: temporary files are not on a local file system");
-            return;
-        };
+        let watch = setter.set(&one).unwrap();
         assert!(watches.add(watch, 1));
         assert!(watches.add(setter.set(&one).unwrap(), 11), "two may follow one file");
         first.write_all(b"x").unwrap();
@@ -177,15 +179,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_change_before_the_watch_is_known_is_not_missed() {
-        let folder = tempfile::tempdir().unwrap();
+        let folder = local_folder();
         let [one, two] = ["1", "2"].map(|name| folder.path().join(name));
         std::fs::write(&one, "").unwrap();
         std::fs::write(&two, "").unwrap();
         let mut watches = Watches::new().unwrap();
-        let (Some(early), Some(known)) = (watches.setter().set(&one), watches.setter().set(&two)) else {
-            eprintln!("did not run: temporary files are not on a local file system");
-            return;
-        };
+        let early = watches.setter().set(&one).unwrap();
+        let known = watches.setter().set(&two).unwrap();
         assert!(watches.add(known, 2));
         std::fs::write(&one, "x").unwrap();
         std::fs::write(&two, "x").unwrap();

@@ -67,18 +67,12 @@ struct World {
 }
 
 impl World {
-    /// Returns `None`, and prints the reason, if the program that writes journal files is not
-    /// installed.
-    fn new() -> Option<Self> {
-        let has_reader = Command::new("journalctl").arg("--version").stdout(Stdio::null()).status().is_ok();
-        if !has_reader || !Path::new(WRITER).exists() {
-            eprintln!("did not run: journalctl or systemd-journal-remote is missing");
-            return None;
-        }
+    fn new() -> Self {
+        assert!(Path::new(WRITER).exists(), "{WRITER} is not installed");
         let begun_us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64 - 60_000_000;
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("journal")).unwrap();
-        Some(World { folder, receiver: Arc::default(), written: 0, begun_us })
+        World { folder, receiver: Arc::default(), written: 0, begun_us }
     }
 
     /// Writes entries of that unit and continues their numbers.
@@ -162,8 +156,9 @@ fn rules(text: &str) -> Rules {
 }
 
 #[tokio::test]
+#[ignore = "needs journalctl and systemd-journal-remote"]
 async fn every_entry_is_delivered_once_over_restarts() {
-    let Some(mut world) = World::new() else { return };
+    let mut world = World::new();
     world.write("a.service", 2500);
     world.run("", 2500).await;
     world.write("b.service", 10);
@@ -175,8 +170,9 @@ async fn every_entry_is_delivered_once_over_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "needs journalctl and systemd-journal-remote"]
 async fn a_crash_repeats_what_was_not_saved_with_the_same_times() {
-    let Some(mut world) = World::new() else { return };
+    let mut world = World::new();
     world.write("a.service", 500);
     {
         let (component, stop) = (world.component(""), CancellationToken::new());
@@ -193,8 +189,9 @@ async fn a_crash_repeats_what_was_not_saved_with_the_same_times() {
 }
 
 #[tokio::test]
+#[ignore = "needs journalctl and systemd-journal-remote"]
 async fn entries_are_selected_by_matches() {
-    let Some(mut world) = World::new() else { return };
+    let mut world = World::new();
     world.write("a.service", 5);
     world.write("b.service", 5);
     world.run("matches = \"_SYSTEMD_UNIT=b.service PRIORITY=3\"", 5).await;
