@@ -2,7 +2,7 @@
 """`discovery.kubernetes` and Prometheus' own discovery, with a real API server: the same targets in all roles, label by label.
 
 Meanwhile objects come, change and go, the API server is killed, connections are cut and freeze, and versions are forgotten. `.ci/build` makes the API
-server, and a Prometheus with this discovery, which Debian's does not have.
+server. ALLOY_TEST_PROMETHEUS names a Prometheus 3 with this discovery, which Debian's does not have.
 """
 
 import json
@@ -148,7 +148,8 @@ def cut_off() -> None:
 
 
 def has_discovery() -> str:
-    return "" if b"discovery/kubernetes" in pathlib.Path(find("prometheus") or "").read_bytes() else "this Prometheus finds no pods: .ci/build prometheus"
+    program = pathlib.Path(find("prometheus") or "").read_bytes()
+    return "" if b"discovery/kubernetes" in program else "this Prometheus finds no pods; ALLOY_TEST_PROMETHEUS names another one"
 
 
 if __name__ == "__main__":

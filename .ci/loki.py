@@ -3,7 +3,7 @@
 
 The agent follows files of several tenants and a long one that is there already, and takes pushes of clients, which send some twice, and records of
 a Collector. It and Loki are killed meanwhile. Loki's rates, bursts and sizes are its defaults: what is larger than it takes at once arrives all
-the same. `.ci/build loki` builds one.
+the same. ALLOY_TEST_LOKI names the program.
 """
 
 import json

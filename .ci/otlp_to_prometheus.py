@@ -3,7 +3,7 @@
 
 The Python SDK has every kind of instrument, cumulative and delta, observed and recorded, with exemplars. Each export goes to the agent and to another
 Prometheus, which takes OTLP itself. Both must have the same series with the same values at the same times, each bucket of the histograms among them.
-`.ci/build prometheus` makes one that can do this.
+ALLOY_TEST_PROMETHEUS names a Prometheus 3, which can do this.
 """
 
 import math
@@ -113,7 +113,7 @@ def exemplars_of(program: Prometheus) -> set[str]:
 
 def takes_otlp() -> str:
     about = subprocess.run([find("prometheus") or "false", "--help"], capture_output=True, check=False, text=True)
-    return "" if "web.enable-otlp-receiver" in about.stdout + about.stderr else "this Prometheus takes no OTLP: .ci/build prometheus"
+    return "" if "web.enable-otlp-receiver" in about.stdout + about.stderr else "this Prometheus takes no OTLP; ALLOY_TEST_PROMETHEUS names another one"
 
 
 if __name__ == "__main__":

@@ -37,8 +37,11 @@ def fail(sentence: str) -> NoReturn:
 
 def find(program: str) -> str | None:
     """Returns the path of a program: the one that ALLOY_TEST_PROGRAM names, one that `.ci/build` has made, or one that is installed."""
-    named = os.environ.get(f"ALLOY_TEST_{program.removeprefix('prometheus-').replace('-', '_').upper()}")
-    return named or shutil.which(program, path=f"{CACHE}/bin:{os.environ['PATH']}")
+    return os.environ.get(variable_of(program)) or shutil.which(program, path=f"{CACHE}/bin:{os.environ['PATH']}")
+
+
+def variable_of(program: str) -> str:
+    return f"ALLOY_TEST_{program.removeprefix('prometheus-').replace('-', '_').upper()}"
 
 
 def need(program: str) -> str:

@@ -12,11 +12,13 @@ from argparse import ArgumentParser, RawDescriptionHelpFormatter
 from collections.abc import Callable, Sequence
 from typing import NoReturn
 
-from .programs import FOLDER, OPTIONS, ROOT, Failure, Program, fail, find
+from .programs import FOLDER, OPTIONS, ROOT, Failure, Program, fail, find, variable_of
 
 STARTED = time.time()
 # Whatever happens, a test ends after so long. It is no measure of speed.
 LIMIT_S = 900
+# The exit code of a test that did not run, as in Automake.
+SKIPPED = 77
 
 
 def say(text: str) -> None:
@@ -40,7 +42,7 @@ def main(test: Callable[[], object], verdict: str, needs: Sequence[str] = (), fe
     # The first process of a namespace has the number 1.
     if os.getpid() != 1:
         if missing := [program for program in needs if not find(program)]:
-            not_run(f"there is no {', '.join(missing)} here, and .ci/build has not made it")
+            not_run(f"there is no {', '.join(missing)} here; {', '.join(map(variable_of, missing))} can name the program")
         if isinstance(reason := fetch(), str) and reason:
             not_run(reason)
         enter_namespaces()
@@ -49,7 +51,7 @@ def main(test: Callable[[], object], verdict: str, needs: Sequence[str] = (), fe
 
 def not_run(reason: str) -> NoReturn:
     print(f"NOT RUN: {reason}")
-    sys.exit(0)
+    sys.exit(SKIPPED)
 
 
 def enter_namespaces() -> NoReturn:
