@@ -54,7 +54,7 @@ spec:
   chart:
     spec:
       chart: alloy
-      version: 0.1.x
+      version: 0.2.x
       interval: 10m
       sourceRef:
         kind: HelmRepository
