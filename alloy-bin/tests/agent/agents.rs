@@ -2,25 +2,15 @@
 //! and two agents in a cluster see that they run different ones.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_alloy");
-/// The time after which a test has hung.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 const GOOD: &str = "local.file_match \"a\" {\n\tpath_targets = []\n}\n";
 const OTHER: &str = "local.file_match \"b\" {\n\tpath_targets = []\n}\n";
 const WRONG: &str = "local.file_match \"a\" {\n\tpaths = []\n}\n";
-
-fn until(agent: &Process, what: &str, is_so: impl Fn(&Process) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so(agent) {
-        assert!(Instant::now() < deadline, "not in time: {what}:\n{}", agent.last_words(20));
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
 
 fn has_line(agent: &Process, start: &str, end: &str) -> bool {
     let page = agent.get("/metrics").expect("it answers");
@@ -68,9 +58,9 @@ fn two_agents_with_different_configurations_show_that_until_they_agree() {
         write(index, GOOD);
         Process::start(Start::new(PROGRAM.into(), &flags(index))).expect("it starts")
     });
-    agents.iter().for_each(|agent| until(agent, "it is ready", Process::is_ready));
+    agents.iter().for_each(|agent| until("it is ready", [agent], || agent.is_ready()));
     let all = |what: &str, line: &str, value: &str| {
-        agents.iter().for_each(|agent| until(agent, what, |agent| has_line(agent, line, value)));
+        agents.iter().for_each(|agent| until(what, [agent], || has_line(agent, line, value)));
     };
     let drift = "cluster_node_configuration_drift";
     all("they see each other", "cluster_node_peers{state=\"participant\"}", " 2");
@@ -118,11 +108,9 @@ fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {
         };
         Process::start(Start::new(PROGRAM.into(), &flags)).expect("it starts")
     });
-    agents.iter().for_each(|agent| until(agent, "it is ready", Process::is_ready));
+    agents.iter().for_each(|agent| until("it is ready", [agent], || agent.is_ready()));
     agents.iter().for_each(|agent| {
-        until(agent, "they share", |agent| {
-            has_line(agent, "cluster_node_peers{state=\"participant\"}", " 2")
-        });
+        until("they share", [agent], || has_line(agent, "cluster_node_peers{state=\"participant\"}", " 2"));
     });
     let url = format!("--url=http://{}", addresses[1]);
     let cluster = |arguments: &[&str]| {
@@ -154,8 +142,8 @@ fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {
     assert!(succeeds(&["simulate", "--join=three"]).contains("of 20 keys would move"));
 
     // The other one is asked how its targets fare.
-    until(&agents[1], "all of the other's targets have failed", |agent| {
-        let known = agent.get("/api/v0/cluster/ownership?facts=true&owner=one").expect("it answers");
+    until("all of the other's targets have failed", [&agents[1]], || {
+        let known = agents[1].get("/api/v0/cluster/ownership?facts=true&owner=one").expect("it answers");
         let known: serde_json::Value = serde_json::from_str(&known).expect("JSON");
         let keys = known["keys"].as_array().expect("a list");
         assert_eq!(keys.len(), mine);
@@ -214,7 +202,7 @@ prometheus.scrape "self" {
         join: &[],
     };
     let agent = Process::start(Start::new(PROGRAM.into(), &flags)).expect("it starts");
-    until(&agent, "it is ready", Process::is_ready);
+    until("it is ready", [&agent], || agent.is_ready());
     let get = |path: &str| {
         let text = agent.get(path).expect("it answers");
         assert!(!text.contains("hidden-in"), "{text}");

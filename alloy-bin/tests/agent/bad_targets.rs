@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until_async;
 use alloy_bin::testing::{Behaviour, Receiver, Recorded, SampleArrival, Targets};
 
 /// The time after which a test has hung.
@@ -36,26 +37,12 @@ impl World {
 
     /// Waits until the receiver has what is looked for.
     async fn until(&self, what: &str, reached: impl Fn(&Recorded) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            // Before the look, so that nothing can come unseen in between.
-            let seen = self.receiver.counts().samples;
-            if self.receiver.inspect(&reached) {
-                return;
-            }
-            let left = deadline.saturating_duration_since(Instant::now());
-            let more = self.receiver.wait_for(left, |counts| counts.samples > seen).await;
-            assert!(more.is_ok(), "not in time: {what}\n{}", self.agent.last_words(30));
-        }
+        until_async(what, [&self.agent], || self.receiver.inspect(&reached)).await;
     }
 
-    /// Waits until the agent has said it; what it says of itself has no other bell.
+    /// Waits until the agent has logged this sentence.
     async fn until_said(&self, sentence: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.said(sentence).is_empty() {
-            assert!(Instant::now() < deadline, "it does not say {sentence:?}\n{}", self.agent.last_words(30));
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        until_async(sentence, [&self.agent], || !self.said(sentence).is_empty()).await;
     }
 
     fn said(&self, sentence: &str) -> Vec<String> {

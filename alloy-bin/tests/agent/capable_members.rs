@@ -2,14 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use alloy_bin::components::registrations;
 use alloy_bin::testing::Targets;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until_async;
 
-/// The time after which a test has hung.
-const PATIENCE: Duration = Duration::from_secs(60);
 const CLUSTERING: &str = "forward_to = []\nclustering {\nenabled = true\n}";
 
 fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[SocketAddr]) -> Process {
@@ -17,14 +15,6 @@ fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[Soc
     std::fs::write(&config, text).expect("a writable folder");
     let flags = Flags { config, folder: folder.to_owned(), name, address, join };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
-}
-
-async fn until(what: &str, agent: &Process, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}:\n{}", agent.last_words(12));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 /// Returns the detail of the agent's problem with this title.
@@ -71,8 +61,8 @@ async fn a_member_waits_for_every_kind_of_discovery() {
     let addresses = free_addresses(2).expect("free ports");
     let member = start(folder.path(), "member", &text, addresses[0], &addresses[..1]);
     let single = start(folder.path(), "single", &text, addresses[1], &[]);
-    until("an agent without a cluster is ready", &single, || single.is_ready()).await;
-    until("the member waits", &member, || {
+    until_async("an agent without a cluster is ready", [&single], || single.is_ready()).await;
+    until_async("the member waits", [&member], || {
         let detail = problem(&member, "Waiting for discovery").unwrap_or_default();
         let mut awaited: Vec<&str> = detail.split(", ").collect();
         awaited.sort_unstable();
@@ -101,10 +91,10 @@ async fn a_member_is_ready_when_the_answer_has_reached_its_clustered_components(
     let member = start(folder.path(), "member", &text, addresses[0], &addresses);
     let waits =
         || problem(&member, "Waiting for discovery").is_some_and(|detail| detail == "discovery.file.a");
-    until("it waits", &member, waits).await;
+    until_async("it waits", [&member], waits).await;
     assert!(!member.is_ready());
     std::fs::write(&file, format!(r#"[{{"targets": ["{}"]}}]"#, targets.address())).expect("writable");
-    until("it is ready", &member, || member.is_ready()).await;
+    until_async("it is ready", [&member], || member.is_ready()).await;
     let keys = member.get("/api/v0/cluster/ownership").expect("it answers");
     assert!(keys.contains(&targets.address().to_string()), "{keys}");
     assert!(!member.last_words(100).contains("continues without its targets"));
@@ -121,12 +111,17 @@ async fn the_share_of_a_member_without_the_component_is_scraped_and_reported() {
     );
     let addresses = free_addresses(2).expect("free ports");
     let bert = start(folder.path(), "bert", "", addresses[1], &addresses);
-    until("bert is ready", &bert, || bert.is_ready()).await;
+    until_async("bert is ready", [&bert], || bert.is_ready()).await;
     let anna = start(folder.path(), "anna", &text, addresses[0], &addresses);
-    until("all targets are scraped", &anna, || targets.scrape_counts().iter().all(|count| *count > 0)).await;
+    until_async("all targets are scraped", [&anna], || {
+        targets.scrape_counts().iter().all(|count| *count > 0)
+    })
+    .await;
     let is_named = |detail: String| detail.contains("of member bert: http://");
-    until("it is reported", &anna, || problem(&anna, "Targets unknown to their owner").is_some_and(is_named))
-        .await;
+    until_async("it is reported", [&anna], || {
+        problem(&anna, "Targets unknown to their owner").is_some_and(is_named)
+    })
+    .await;
     let page = anna.get("/metrics").expect("it answers");
     let mut taken = page.lines().filter(|line| line.starts_with("alloy_ownership_keys_taken_over{"));
     assert!(taken.any(|line| line.contains("\"unknown\"") && !line.ends_with(" 0")), "{page}");

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until_async;
 use alloy_bin::testing::{Receiver, Recorded, Targets};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -142,16 +143,7 @@ prometheus.remote_write "all" {{
 }
 
 async fn until(receiver: &Receiver, agent: &Process, what: &str, reached: impl Fn(&Recorded) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let seen = receiver.counts().samples;
-        if receiver.inspect(&reached) {
-            return;
-        }
-        let left = deadline.saturating_duration_since(Instant::now());
-        let more = receiver.wait_for(left, |counts| counts.samples > seen).await;
-        assert!(more.is_ok(), "not in time: {what}\n{}", agent.last_words(30));
-    }
+    until_async(what, [agent], || receiver.inspect(&reached)).await;
 }
 
 /// How many samples of that series have arrived, and how many of them are markers.

@@ -3,24 +3,12 @@
 //! The target hangs up on one of three agents, which it knows by a header, as a partition between the two would. Whatever happens,
 //! every slot is taken once.
 
-use std::time::{Duration, Instant};
-
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until_async;
 use alloy_bin::testing::{Behaviour, Receiver, Recorded, Targets};
 
 const NAMES: [&str; 3] = ["anna", "bert", "carl"];
 const INTERVAL_MS: i64 = 1000;
-/// The time after which a test has hung.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-async fn until(what: &str, agents: &[Process], is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        let words = || agents.iter().map(|agent| agent.last_words(8)).collect::<Vec<_>>().join("\n---\n");
-        assert!(Instant::now() < deadline, "not in time: {what}:\n{}", words());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
 
 /// Which agent acts on the target, and for whom, by what all say.
 fn actor(agents: &[Process], target: usize) -> Option<(usize, Option<String>)> {
@@ -86,7 +74,7 @@ async fn a_target_that_only_its_owner_cannot_reach_is_scraped_by_another_until_i
         .collect();
     let latest =
         |target: usize| receiver.inspect(|recorded| up(recorded, target).last().map(|(_, value)| *value));
-    until("all targets are up", &agents, || (0..4).all(|target| latest(target) == Some(1.0))).await;
+    until_async("all targets are up", &agents, || (0..4).all(|target| latest(target) == Some(1.0))).await;
     let (owner, dead_owner) = (actor(&agents, 0), actor(&agents, 1));
     let (owner, None) = owner.expect("somebody acts") else { panic!("nobody stands in yet") };
 
@@ -95,23 +83,24 @@ async fn a_target_that_only_its_owner_cannot_reach_is_scraped_by_another_until_i
     targets.behave(0, Behaviour::HangUpOn(NAMES[owner]));
     let stands_in =
         || actor(&agents, 0).is_some_and(|(_, stands_for)| stands_for.as_deref() == Some(NAMES[owner]));
-    until("another one stands in", &agents, stands_in).await;
-    until("it is up again", &agents, || latest(0) == Some(1.0)).await;
+    until_async("another one stands in", &agents, stands_in).await;
+    until_async("it is up again", &agents, || latest(0) == Some(1.0)).await;
     let page = agents[owner].get("/metrics").expect("it answers");
     let lent = page
         .lines()
         .find(|line| line.starts_with("alloy_ownership_lent{component_id=\"prometheus.scrape.a\"}"));
     assert!(lent.is_some_and(|line| line.ends_with(" 1")), "{lent:?}");
-    until("the other one has failed for long", &agents, || {
+    until_async("the other one has failed for long", &agents, || {
         receiver.inspect(|recorded| up(recorded, 1).iter().filter(|(_, value)| *value == 0.0).count() >= 8)
     })
     .await;
     assert_eq!(actor(&agents, 1), dead_owner, "what nobody can reach stays where it is");
 
     targets.behave(0, Behaviour::Text);
-    until("its owner has it back", &agents, || actor(&agents, 0) == Some((owner, None))).await;
+    until_async("its owner has it back", &agents, || actor(&agents, 0) == Some((owner, None))).await;
     let before = receiver.inspect(|recorded| up(recorded, 0).len());
-    until("it goes on", &agents, || receiver.inspect(|recorded| up(recorded, 0).len() >= before + 3)).await;
+    until_async("it goes on", &agents, || receiver.inspect(|recorded| up(recorded, 0).len() >= before + 3))
+        .await;
 
     receiver.inspect(|recorded| {
         let samples = up(recorded, 0);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use alloy_bin::testing::Random;
 use alloy_bin::testing::exposition::{check_protobuf, check_text};
 use alloy_bin::testing::language::{check_evaluation, check_syntax};
 use alloy_bin::testing::loki_push::check_push;
@@ -53,20 +54,16 @@ fn seeds_of_the_follower_hold() {
 
 #[test]
 fn random_files_are_followed_line_by_line() {
-    let mut state = 7_u64;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) as u8
-    };
+    let mut random = Random::new(7);
     for _ in 0..3000 {
-        let length = 3 + usize::from(next()) * 3;
+        let length = 3 + random.index(256) * 3;
         // Line feeds, and the bytes of UTF-16 and its mark, more often than others.
         let bytes: Vec<u8> = (0..length)
-            .map(|_| match next() % 8 {
+            .map(|_| match random.below(8) {
                 0 => b'\n',
                 1 => 0,
-                2 => [0xff, 0xfe, b'\r', 0xd8, 0xdc, 0xef][usize::from(next()) % 6],
-                _ => next(),
+                2 => [0xff, 0xfe, b'\r', 0xd8, 0xdc, 0xef][random.index(256) % 6],
+                _ => random.below(256) as u8,
             })
             .collect();
         follower::check(&bytes);
@@ -85,11 +82,7 @@ fn seeds_of_pushes_hold() {
 
 #[test]
 fn pushes_with_some_bytes_changed_hold() {
-    let mut state = 11_u64;
-    let mut below = |end: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) as usize % end
-    };
+    let mut random = Random::new(11);
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds/loki_push_decode");
     let seeds = std::fs::read_dir(folder).expect("the target's seeds");
     let mut paths: Vec<_> = seeds.map(|seed| seed.expect("readable").path()).collect();
@@ -98,13 +91,13 @@ fn pushes_with_some_bytes_changed_hold() {
         let seed = std::fs::read(&path).expect("readable");
         for _ in 0..2000 {
             let mut body = seed.clone();
-            for _ in 0..=below(3) {
-                let at = below(body.len());
-                match below(4) {
-                    0 => body[at] = below(256) as u8,
-                    1 => body[at] ^= 1 << below(8),
+            for _ in 0..=random.index(3) {
+                let at = random.index(body.len());
+                match random.index(4) {
+                    0 => body[at] = random.index(256) as u8,
+                    1 => body[at] ^= 1 << random.index(8),
                     2 => drop(body.remove(at)),
-                    _ => body.insert(at, b"\\\"{}[],=\x0a\x12\xff\x00"[below(12)]),
+                    _ => body.insert(at, b"\\\"{}[],=\x0a\x12\xff\x00"[random.index(12)]),
                 }
             }
             // Shown if it breaks something.

@@ -4,18 +4,16 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{CertificateParams, KeyPair};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-
-/// Members of a debug build on a busy machine take their time.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 const PROTECTED: &str = "
 http {
@@ -56,15 +54,6 @@ fn ask(
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok(answer)
-}
-
-fn until(what: &str, agents: &[Process], mut reached: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !reached() {
-        let words = || agents.iter().map(|agent| agent.last_words(20)).collect::<Vec<_>>().join("\n\n");
-        assert!(Instant::now() < deadline, "not in time: {what}\n{}", words());
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]

@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -76,16 +77,8 @@ impl World {
         let flags = Flags { config, folder: self.folder.path().to_owned(), name, address, join };
         let agent =
             Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
-        until(&agent, "it is ready", || agent.is_ready());
+        until("it is ready", [&agent], || agent.is_ready());
         agent
-    }
-}
-
-fn until(agent: &Process, what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}:\n{}", agent.last_words(30));
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
@@ -155,7 +148,7 @@ fn every_kind_of_log_goes_to_a_member_that_stays() {
     let mut one = world.start("one", MEMBER, addresses[0], &addresses[7..9]);
     push_all_signals(&addresses[7..9]);
     let mut two = world.start("two", MEMBER, addresses[1], &addresses[9..11]);
-    until(&one, "they meet", || sum(&one, "cluster_node_peers", "participant") == 2.0);
+    until("they meet", [&one], || sum(&one, "cluster_node_peers", "participant") == 2.0);
 
     assert!(one.terminate(PATIENCE).expect("it ends").success());
     assert!(one.last_words(1).ends_with("msg=stopped"), "{}", one.last_words(30));
@@ -170,9 +163,9 @@ fn every_kind_of_log_goes_to_a_member_that_stays() {
     assert!(counted, "{records}: {}", two.last_words(30));
     let _store = world.start("store", STORE, addresses[11], &[]);
     two.start_again().expect("it has ended");
-    until(&two, "it is ready", || two.is_ready());
+    until("it is ready", [&two], || two.is_ready());
     for (sink, sent) in SINKS {
-        until(&two, sink, || sum(&two, sent, &format!("\"{sink}.a\"")) > 0.0);
+        until(sink, [&two], || sum(&two, sent, &format!("\"{sink}.a\"")) > 0.0);
     }
-    until(&two, "the logs are empty", || sum(&two, "alloy_wal_lag_records", "") == 0.0);
+    until("the logs are empty", [&two], || sum(&two, "alloy_wal_lag_records", "") == 0.0);
 }

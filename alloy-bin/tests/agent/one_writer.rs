@@ -4,10 +4,11 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use alloy_bin::testing::Receiver;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const MEMBERS: usize = 3;
@@ -54,7 +55,7 @@ impl Cluster {
 
     fn wait_for_partners(&self, member: &Process, sharing: usize) {
         let expected = format!("kind=\"sharing\"}} {sharing}");
-        self.until("the members know each other", || {
+        until("the members know each other", &self.members, || {
             let page = member.get("/metrics").unwrap_or_default();
             let peers = member.get("/api/v0/web/peers").unwrap_or_default();
             peers.matches("participant").count() == MEMBERS
@@ -73,7 +74,7 @@ impl Cluster {
             self.last_ns = interval.1;
             for (path, body) in [("metrics", metrics(interval, self.rounds)), ("traces", spans(self.rounds))]
             {
-                self.until("a message is taken", || post(receiver, path, &body));
+                until("a message is taken", &self.members, || post(receiver, path, &body));
             }
         }
     }
@@ -95,16 +96,10 @@ impl Cluster {
     }
 
     fn wait_for_increase(&self, labels: &[(&str, &str)], expected: u64) {
-        self.until(&format!("{labels:?} increases by {expected}"), || self.increase(labels) >= expected);
+        until(&format!("{labels:?} increases by {expected}"), &self.members, || {
+            self.increase(labels) >= expected
+        });
         assert_eq!(self.increase(labels), expected, "{labels:?}");
-    }
-
-    fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !is_so() {
-            assert!(Instant::now() < deadline, "not in time: {what}: {}", self.members[0].last_words(10));
-            std::thread::sleep(Duration::from_millis(20));
-        }
     }
 }
 
@@ -137,7 +132,7 @@ async fn every_counter_is_exact_although_a_member_restarts() {
     ] {
         cluster.wait_for_increase(&[("__name__", name)], expected);
     }
-    cluster.until("each member has its own series for the host", || {
+    until("each member has its own series for the host", &cluster.members, || {
         let host = [("__name__", "traces_host_info")];
         cluster.endpoint.inspect(|recorded| recorded.series_with(&host).count()) == MEMBERS
     });

@@ -3,9 +3,10 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 use serde_json::Value;
 
 mod live_debugging;
@@ -37,12 +38,8 @@ impl World {
         world
     }
 
-    fn until(&self, what: &str, mut reached: impl FnMut() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !reached() {
-            assert!(Instant::now() < deadline, "not in time: {what}\n{}", self.agent.last_words(30));
-            std::thread::sleep(Duration::from_millis(20));
-        }
+    fn until(&self, what: &str, reached: impl FnMut() -> bool) {
+        until(what, [&self.agent], reached);
     }
 
     /// Whether the configuration is taken.

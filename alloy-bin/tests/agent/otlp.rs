@@ -15,6 +15,7 @@ use alloy_bin::graph::Checked;
 use alloy_bin::telemetry::Signal;
 use alloy_bin::testing::Receiver;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -266,21 +267,14 @@ fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
         })
         .collect();
     let arrived = || endpoint.lines.lock().expect("no panic").len();
-    let until = |what: &str, is_so: &dyn Fn() -> bool| {
-        let deadline = Instant::now() + PATIENCE;
-        while !is_so() {
-            assert!(Instant::now() < deadline, "not in time: {what}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    };
     for round in 0..4 {
         let before = arrived();
-        until("lines arrive", &|| arrived() > before + 200);
+        until("lines arrive", [&agent], || arrived() > before + 200);
         // In the second half the endpoint is away when the agent dies: what it has is in its log alone.
         endpoint.is_up.store(round < 2, Ordering::Relaxed);
         agent.kill().expect("it ran");
         agent.start_again().expect("it starts");
-        until("it is ready", &|| agent.is_ready());
+        until("it is ready", [&agent], || agent.is_ready());
         if round >= 2 {
             std::thread::sleep(Duration::from_millis(200));
             agent.kill().expect("it ran");
@@ -296,9 +290,9 @@ fn what_was_acknowledged_under_load_arrives_although_the_agent_is_killed() {
         let lines = endpoint.lines.lock().expect("no panic");
         acknowledged.iter().filter(|line| !lines.contains(*line)).count()
     };
-    until("every acknowledged line", &|| is_missing() == 0);
+    until("every acknowledged line", [&agent], || is_missing() == 0);
     // Before that it has no say in how it ends.
-    until("it is ready", &|| agent.is_ready());
+    until("it is ready", [&agent], || agent.is_ready());
     let ended = agent.terminate(PATIENCE).expect("it ends");
     assert!(ended.success(), "{ended}: {}", agent.last_words(20));
 }

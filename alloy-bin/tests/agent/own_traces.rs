@@ -3,9 +3,10 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -15,15 +16,6 @@ fn start(folder: &Path, name: &str, text: &str, address: SocketAddr, join: &[Soc
     std::fs::write(&config, text).expect("writable");
     let flags = Flags { config, folder: folder.to_owned(), name, address, join };
     Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
-}
-
-fn until(what: &str, agents: &[&Process], mut reached: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !reached() {
-        let words = || agents.iter().map(|agent| agent.last_words(20)).collect::<Vec<_>>().join("\n\n");
-        assert!(Instant::now() < deadline, "not in time: {what}\n{}", words());
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Takes spans and prints them.
@@ -99,14 +91,14 @@ fn the_agents_own_work_is_seen_as_spans() {
     let addresses = free_addresses(4).expect("free ports");
     let port = addresses[3].port();
     let sink = start(folder.path(), "sink", &printing(port), addresses[2], &[]);
-    until("the sink is ready", &[&sink], || sink.is_ready());
+    until("the sink is ready", [&sink], || sink.is_ready());
     let members = &addresses[..2];
     let mut one = start(folder.path(), "one", &working(port, "1"), addresses[0], members);
     let two = start(folder.path(), "two", &working(port, "0"), addresses[1], members);
     let active = |agent: &Process| {
         agent.get("/api/v0/web/peers").is_ok_and(|peers| peers.matches("\"participant\"").count() == 2)
     };
-    until("both are active", &[&one, &two], || active(&one) && active(&two));
+    until("both are active", [&one, &two], || active(&one) && active(&two));
     assert!(one.get("/-/reload").is_ok());
     let config = folder.path().join("one.alloy");
     std::fs::write(&config, "unknown.block \"a\" { }\n").expect("writable");
@@ -122,17 +114,17 @@ fn the_agents_own_work_is_seen_as_spans() {
     let has = |name: &str, parts: &[&str]| {
         spans(name).iter().any(|span| parts.iter().all(|part| span.contains(part)))
     };
-    until("a scrape that fails", &[&one, &sink], || {
+    until("a scrape that fails", [&one, &sink], || {
         has("scrape", &["http://127.0.0.1:1/metrics", "alloy.samples", "code: ERROR"])
     });
-    until("a request that fails", &[&one, &sink], || {
+    until("a request that fails", [&one, &sink], || {
         has("deliver", &["http://127.0.0.1:1/write", "code: ERROR", "kind: CLIENT"])
     });
-    until("reloads", &[&one, &sink], || {
+    until("reloads", [&one, &sink], || {
         has("reload", &["alloy.config.sha256"]) && has("reload", &["code: ERROR", "unknown.block"])
     });
     one.terminate(PATIENCE).expect("it ends when asked to");
-    until("the hand-over", &[&sink], || has("hand over", &["kind: INTERNAL"]));
+    until("the hand-over", [&sink], || has("hand over", &["kind: INTERNAL"]));
     let said = sink.last_words(usize::MAX);
     assert!(said.contains("service.instance.id") && said.contains("\\\"one\\\""), "{said}");
     assert!(!said.contains("\\\"two\\\""), "a fraction of 0 is none");

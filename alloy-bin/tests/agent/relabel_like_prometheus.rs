@@ -8,33 +8,18 @@ use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use alloy_bin::config::{Body, Decode, Scope, decode_statements};
 use alloy_bin::relabel::{LabelSet, Rules};
 use alloy_bin::syntax::{Sources, ast::Statement, parse};
+use alloy_bin::testing::Random;
 use alloy_bin::testing::process::free_addresses;
 use serde_json::{Value, json};
 
 const JOBS: usize = 400;
 const TARGETS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Xorshift: the same choices for the same seed, everywhere.
-struct Choices(u64);
-
-impl Choices {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % end as u64) as usize
-    }
-
-    fn of<'a>(&mut self, all: &[&'a str]) -> &'a str {
-        all[self.below(all.len())]
-    }
-}
 
 const NAMES: [&str; 7] = ["a", "b", "foo_bar", "__meta_x", "__meta_x_y", "__tmp", "instance"];
 const VALUES: [&str; 10] = ["", "1", "foo", "Foo-Bar", "a1b22", "x;y", "été", "10.0.0.1:80", "$1", "a{,3}"];
@@ -60,36 +45,36 @@ const NAME_REGEXES: [&str; 5] = ["__meta_(.+)", "(a|b)", "(foo_.*)", "(instance|
 const REPLACEMENTS: [&str; 10] = ["$1", "", "x", "${1}-$2", "$name", "${name}!", "$$1", "$1x", "é$0", "a$"];
 const TARGET_LABELS: [&str; 6] = ["a", "new", "foo_bar", "${1}", "x_$1", "__tmp"];
 
-fn rule(choices: &mut Choices) -> Value {
-    let sources: Vec<&str> = (0..choices.below(3)).map(|_| choices.of(&NAMES)).collect();
+fn rule(random: &mut Random) -> Value {
+    let sources: Vec<&str> = (0..random.below(3)).map(|_| random.pick(&NAMES)).collect();
     let plain = ["a", "new", "foo_bar", "__tmp"];
-    match choices.below(16) {
+    match random.below(16) {
         0..=5 => {
-            let target = choices.of(&TARGET_LABELS);
-            let replacement = if target.contains('$') { "a$0" } else { choices.of(&REPLACEMENTS) };
-            let mut rule = json!({ "source_labels": sources, "regex": choices.of(&REGEXES),
+            let target = random.pick(&TARGET_LABELS);
+            let replacement = if target.contains('$') { "a$0" } else { random.pick(&REPLACEMENTS) };
+            let mut rule = json!({ "source_labels": sources, "regex": random.pick(&REGEXES),
                 "target_label": target, "replacement": replacement });
-            if choices.below(3) == 0 {
-                rule["separator"] = choices.of(&["", "-", ";;"]).into();
+            if random.below(3) == 0 {
+                rule["separator"] = random.pick(&["", "-", ";;"]).into();
             }
             rule
         }
         6 => {
-            json!({ "action": choices.of(&["keep", "drop"]), "source_labels": sources, "regex": choices.of(&REGEXES) })
+            json!({ "action": random.pick(&["keep", "drop"]), "source_labels": sources, "regex": random.pick(&REGEXES) })
         }
         7 => {
-            json!({ "action": choices.of(&["keepequal", "dropequal"]), "source_labels": sources, "target_label": "a" })
+            json!({ "action": random.pick(&["keepequal", "dropequal"]), "source_labels": sources, "target_label": "a" })
         }
         8 | 9 => {
-            json!({ "action": "hashmod", "source_labels": sources, "target_label": choices.of(&plain), "modulus": 97 })
+            json!({ "action": "hashmod", "source_labels": sources, "target_label": random.pick(&plain), "modulus": 97 })
         }
-        10 | 11 => json!({ "action": choices.of(&["lowercase", "uppercase"]), "source_labels": sources,
-            "target_label": choices.of(&plain) }),
-        12 | 13 => json!({ "action": "labelmap", "regex": choices.of(&NAME_REGEXES),
-            "replacement": choices.of(&["$1", "x_${1}", "${1}_x"]) }),
-        14 => json!({ "action": "labeldrop", "regex": choices.of(&["a|b", "foo.*", "__meta_.*", "new"]) }),
+        10 | 11 => json!({ "action": random.pick(&["lowercase", "uppercase"]), "source_labels": sources,
+            "target_label": random.pick(&plain) }),
+        12 | 13 => json!({ "action": "labelmap", "regex": random.pick(&NAME_REGEXES),
+            "replacement": random.pick(&["$1", "x_${1}", "${1}_x"]) }),
+        14 => json!({ "action": "labeldrop", "regex": random.pick(&["a|b", "foo.*", "__meta_.*", "new"]) }),
         _ => {
-            json!({ "action": "labelkeep", "regex": choices.of(&["__.*|a|b", "__.*|job|foo_bar", "[^f].*"]) })
+            json!({ "action": "labelkeep", "regex": random.pick(&["__.*|a|b", "__.*|job|foo_bar", "[^f].*"]) })
         }
     }
 }
@@ -153,22 +138,19 @@ fn targets_of(address: SocketAddr) -> Option<Value> {
 #[test]
 #[ignore = "needs `prometheus` in the path"]
 fn random_rules_come_to_the_same_labels_as_in_prometheus() {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock past 1970").as_nanos() as u64;
-    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(now) | 1;
-    println!("SEED={seed}");
-    let mut choices = Choices(seed);
+    let mut random = Random::from_environment("SEED", 1);
     let mut jobs = Vec::new();
     let mut expected: BTreeMap<String, (Labels, Vec<Value>, Labels)> = BTreeMap::new();
     for job in 0..JOBS {
-        let rules: Vec<Value> = (0..1 + choices.below(5)).map(|_| rule(&mut choices)).collect();
+        let rules: Vec<Value> = (0..1 + random.below(5)).map(|_| rule(&mut random)).collect();
         let compiled = ours(&rules);
         let mut groups = Vec::new();
         for index in 0..TARGETS {
             let address = format!("127.0.0.1:{}", 1 + job * TARGETS + index);
             let mut labels = Labels::new();
             for name in &NAMES[..6] {
-                if choices.below(3) > 0 {
-                    labels.insert((*name).to_owned(), choices.of(&VALUES).to_owned());
+                if random.below(3) > 0 {
+                    labels.insert((*name).to_owned(), random.pick(&VALUES).to_owned());
                 }
             }
             groups.push(json!({ "targets": [address], "labels": labels }));

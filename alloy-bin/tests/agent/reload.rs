@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use alloy_bin::testing::Random;
 use alloy_bin::testing::logs::LogWriter;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::{Receiver, Targets};
@@ -26,14 +27,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a long drill in real time"]
 async fn a_hundred_reloads_under_load_lose_and_double_nothing() {
-    let mut chance = Chance::from_environment();
-    println!("seed {} (RELOAD_SEED repeats it)", chance.0);
+    let mut random = Random::from_environment("RELOAD_SEED", u64::from(std::process::id()));
     let mut run = Run::begin().await;
     let (mut taken, mut refused) = (0, 0);
     for number in 0..RELOADS {
-        run.write(&mut chance);
+        run.write(&mut random);
         let is_wrong = number % 3 == 2;
-        run.configure(&chance.configuration(&run, is_wrong));
+        run.configure(&random_configuration(&mut random, &run, is_wrong));
         let answer = run.agent.get("/-/reload");
         match (&answer, is_wrong) {
             (Ok(text), false) => {
@@ -46,7 +46,7 @@ async fn a_hundred_reloads_under_load_lose_and_double_nothing() {
             }
             _ => panic!("reload {number}: {answer:?}\n{}", run.agent.last_words(40)),
         }
-        tokio::time::sleep(Duration::from_millis(chance.below(40))).await;
+        tokio::time::sleep(Duration::from_millis(random.below(40))).await;
     }
     run.judge(refused).await;
     run.end_with_other_settings().await;
@@ -84,9 +84,9 @@ impl Run {
         Run { folder, receiver, targets, files, agent }
     }
 
-    fn write(&mut self, chance: &mut Chance) {
+    fn write(&mut self, random: &mut Random) {
         for file in &mut self.files {
-            file.write_lines(chance.below(6)).expect("a writable folder");
+            file.write_lines(random.below(6)).expect("a writable folder");
         }
     }
 
@@ -286,60 +286,43 @@ loki.write "steady" {{
     )
 }
 
-/// SplitMix64: enough chance for a test, and the same everywhere.
-struct Chance(u64);
-
-impl Chance {
-    fn from_environment() -> Chance {
-        let given = std::env::var("RELOAD_SEED").ok().and_then(|text| text.parse().ok());
-        Chance(given.unwrap_or_else(|| u64::from(std::process::id())))
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
-    }
-
-    fn configuration(&mut self, run: &Run, is_wrong: bool) -> String {
-        let folder = run.folder.path();
-        // One in eight changes the endpoints themselves.
-        let variant = if self.below(8) == 0 { self.below(5) } else { 0 };
-        let mut text = steady(&run.receiver, &run.targets, folder, variant, self.below(3));
-        for number in 0..self.below(4) {
-            let period = 1 + self.below(3);
-            text += &match self.below(4) {
-                0 => format!(
-                    "local.file_match \"o{number}\" {{\n path_targets = []\n sync_period = \"{period}s\"\n}}\n"
-                ),
-                1 => format!(
-                    "discovery.file \"o{number}\" {{\n files = []\n refresh_interval = \"{period}s\"\n}}\n\
+fn random_configuration(random: &mut Random, run: &Run, is_wrong: bool) -> String {
+    let folder = run.folder.path();
+    // One in eight changes the endpoints themselves.
+    let variant = if random.below(8) == 0 { random.below(5) } else { 0 };
+    let mut text = steady(&run.receiver, &run.targets, folder, variant, random.below(3));
+    for number in 0..random.below(4) {
+        let period = 1 + random.below(3);
+        text += &match random.below(4) {
+            0 => format!(
+                "local.file_match \"o{number}\" {{\n path_targets = []\n sync_period = \"{period}s\"\n}}\n"
+            ),
+            1 => format!(
+                "discovery.file \"o{number}\" {{\n files = []\n refresh_interval = \"{period}s\"\n}}\n\
                      prometheus.scrape \"o{number}\" {{\n targets = discovery.file.o{number}.targets\n \
                      forward_to = [prometheus.remote_write.steady.receiver]\n}}\n"
-                ),
-                2 => format!(
-                    "declare \"m{number}\" {{\n argument \"to\" {{ }}\n loki.source.file \"f\" {{\n targets = []\n \
+            ),
+            2 => format!(
+                "declare \"m{number}\" {{\n argument \"to\" {{ }}\n loki.source.file \"f\" {{\n targets = []\n \
                      forward_to = argument.to.value\n}}\n}}\nm{number} \"x\" {{\n to = [loki.write.steady.receiver]\n}}\n"
-                ),
-                _ => format!(
-                    "loki.write \"o{number}\" {{\n endpoint {{\n url = {:?}\n batch_wait = \"{period}s\"\n }}\n}}\n",
-                    run.receiver.push_url()
-                ),
-            };
-        }
-        if is_wrong {
-            text += [
-                "prometheus.scrape \"wrong\" {",
-                "prometheus.scrap \"wrong\" { }",
-                "prometheus.scrape \"wrong\" { targets = [] }",
-                "prometheus.scrape \"wrong\" {\n targets = []\n forward_to = [loki.write.steady.receiver]\n}",
-                "loki.source.file \"wrong\" {\n targets = local.file_match.nowhere.targets\n forward_to = []\n}",
-                "local.file_match \"steady\" { path_targets = [] }",
-                "import.file \"wrong\" { filename = \"/nowhere.alloy\" }",
-                "local.file_match \"x\" { path_targets = local.file_match.x.targets }",
-            ][self.below(8) as usize];
-        }
-        text
+            ),
+            _ => format!(
+                "loki.write \"o{number}\" {{\n endpoint {{\n url = {:?}\n batch_wait = \"{period}s\"\n }}\n}}\n",
+                run.receiver.push_url()
+            ),
+        };
     }
+    if is_wrong {
+        text += [
+            "prometheus.scrape \"wrong\" {",
+            "prometheus.scrap \"wrong\" { }",
+            "prometheus.scrape \"wrong\" { targets = [] }",
+            "prometheus.scrape \"wrong\" {\n targets = []\n forward_to = [loki.write.steady.receiver]\n}",
+            "loki.source.file \"wrong\" {\n targets = local.file_match.nowhere.targets\n forward_to = []\n}",
+            "local.file_match \"steady\" { path_targets = [] }",
+            "import.file \"wrong\" { filename = \"/nowhere.alloy\" }",
+            "local.file_match \"x\" { path_targets = local.file_match.x.targets }",
+        ][random.below(8) as usize];
+    }
+    text
 }

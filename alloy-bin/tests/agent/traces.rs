@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const TRACES: u64 = 100;
@@ -79,14 +80,7 @@ fn all_spans_of_a_trace_go_to_the_same_endpoint() {
         Flags { config, folder: folder.path().to_owned(), name: "agent", address: addresses[0], join: &[] };
     let mut agent =
         Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts");
-    let until = |what: &str, is_so: &dyn Fn() -> bool| {
-        let deadline = Instant::now() + PATIENCE;
-        while !is_so() {
-            assert!(Instant::now() < deadline, "not in time: {what}: {}", agent.last_words(20));
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    };
-    until("it is ready", &|| agent.is_ready());
+    until("it is ready", [&agent], || agent.is_ready());
 
     for span in 0..SPANS {
         let spans: Vec<String> = (1..=TRACES)
@@ -98,7 +92,7 @@ fn all_spans_of_a_trace_go_to_the_same_endpoint() {
         assert_eq!(post(addresses[1], "/v1/traces", "application/json", body.as_bytes()), "200");
     }
     let spans = |name: &str| read(&file(name)).values().map(BTreeSet::len).sum::<usize>();
-    until("all spans", &|| spans("one") + spans("two") == SPANS * TRACES as usize);
+    until("all spans", [&agent], || spans("one") + spans("two") == SPANS * TRACES as usize);
     let (one, two) = (read(&file("one")), read(&file("two")));
     assert!(one.values().chain(two.values()).all(|spans| spans.len() == SPANS), "a trace is in two places");
     assert!(one.len() > 25 && two.len() > 25, "{} and {}", one.len(), two.len());

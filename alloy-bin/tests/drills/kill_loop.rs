@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use alloy_bin::testing::Random;
 use alloy_bin::testing::logs::{LogWriter, tail_to_loki};
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::{Answer, Receiver, Targets};
@@ -29,10 +30,9 @@ const PATIENCE: Duration = Duration::from_secs(15);
 #[ignore = "a long drill in real time"]
 async fn an_agent_that_is_killed_again_and_again_loses_nothing() {
     let _alone = crate::alone().await;
-    let mut chance = Chance::from_environment();
-    println!("seed {} (KILL_LOOP_SEED repeats it)", chance.0);
+    let mut random = Random::from_environment("KILL_LOOP_SEED", now_unix_ms() as u64);
     let mut run = Run::begin().await;
-    run.chaos(&mut chance).await;
+    run.chaos(&mut random).await;
     run.calm().await;
     run.judge();
 }
@@ -87,22 +87,22 @@ impl Run {
     }
 
     /// Kills and starts the agent, takes the endpoint away and brings it back, and writes lines all the time.
-    async fn chaos(&mut self, chance: &mut Chance) {
-        let mut change_agent = Instant::now() + chance.millis(300..3000);
-        let mut change_receiver = Instant::now() + chance.millis(100..1500);
+    async fn chaos(&mut self, random: &mut Random) {
+        let mut change_agent = Instant::now() + random.millis(300..3000);
+        let mut change_receiver = Instant::now() + random.millis(100..1500);
         let mut is_dead = false;
         let mut is_away = false;
         while self.kills_unix_ms.len() < KILLS || is_dead {
-            self.write(chance);
+            self.write(random);
             let now = Instant::now();
             if now >= change_receiver {
                 is_away = !is_away;
-                self.change_receiver(is_away, chance).await;
-                change_receiver = now + chance.millis(100..1500);
+                self.change_receiver(is_away, random).await;
+                change_receiver = now + random.millis(100..1500);
             }
             if now >= change_agent && is_dead {
                 self.agent.start_again().expect("it starts");
-                change_agent = now + chance.millis(300..3000);
+                change_agent = now + random.millis(300..3000);
                 is_dead = false;
             } else if now >= change_agent {
                 assert!(
@@ -113,16 +113,16 @@ impl Run {
                 self.agent.kill().expect("a child");
                 // Taken when it is dead: nothing that it asked for is later than this.
                 self.kills_unix_ms.push(now_unix_ms());
-                change_agent = now + chance.millis(0..300);
+                change_agent = now + random.millis(0..300);
                 is_dead = true;
             }
             tokio::time::sleep(TICK).await;
         }
     }
 
-    fn write(&mut self, chance: &mut Chance) {
+    fn write(&mut self, random: &mut Random) {
         for file in &mut self.files {
-            match chance.below(8) {
+            match random.below(8) {
                 0 => file
                     .write_line_in_halves(|| std::thread::sleep(Duration::from_millis(1)))
                     .expect("a writable folder"),
@@ -133,12 +133,12 @@ impl Run {
 
     /// Away means: the port is closed, or each request is refused or cut off. None is taken without saying so, so that
     /// the lines that come twice are what the kills cost.
-    async fn change_receiver(&self, is_away: bool, chance: &mut Chance) {
+    async fn change_receiver(&self, is_away: bool, random: &mut Random) {
         if !is_away {
             self.receiver.answer(Answer::Accept);
             return self.receiver.up().await.expect("its port is its own");
         }
-        match chance.below(3) {
+        match random.below(3) {
             0 => self.receiver.answer(Answer::Refuse(503)),
             1 => self.receiver.answer(Answer::HangUp),
             _ => self.receiver.down().await,
@@ -259,27 +259,6 @@ prometheus.remote_write "all" {{
         write = receiver.write_url(),
         logs = tail_to_loki(&logs.join("app-*.log"), &receiver.push_url(), ["", endpoint, ""]),
     )
-}
-
-/// SplitMix64: enough chance for a test, and the same everywhere.
-struct Chance(u64);
-
-impl Chance {
-    fn from_environment() -> Chance {
-        let given = std::env::var("KILL_LOOP_SEED").ok().and_then(|text| text.parse().ok());
-        Chance(given.unwrap_or(now_unix_ms() as u64))
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
-    }
-
-    fn millis(&mut self, range: std::ops::Range<u64>) -> Duration {
-        Duration::from_millis(range.start + self.below(range.end - range.start))
-    }
 }
 
 fn now_unix_ms() -> i64 {

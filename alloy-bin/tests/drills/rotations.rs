@@ -9,6 +9,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use alloy_bin::testing::Random;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::{Answer, Receiver};
 
@@ -22,11 +23,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[ignore = "a long drill in real time"]
 async fn every_line_arrives_once_whatever_happens_to_files_agent_and_endpoint() {
     let _alone = crate::alone().await;
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let seed = number("ROTATIONS_SEED").unwrap_or_else(|| now().as_nanos() as u64);
-    let seconds = number("ROTATIONS_SECONDS").unwrap_or(20);
-    println!("seed {seed} (ROTATIONS_SEED repeats it)");
-    let mut run = Run::begin(Chance(seed)).await;
+    let random = Random::from_environment("ROTATIONS_SEED", now().as_nanos() as u64);
+    let seconds = std::env::var("ROTATIONS_SECONDS").map_or(20, |text| text.parse().expect("a number"));
+    let mut run = Run::begin(random).await;
     // What was rotated before a file was first seen is not read.
     run.receiver.wait_for(PATIENCE, |counts| counts.lines >= FILES as u64).await.expect("the first lines");
     let end = Instant::now() + Duration::from_secs(seconds);
@@ -37,7 +36,7 @@ async fn every_line_arrives_once_whatever_happens_to_files_agent_and_endpoint() 
 }
 
 struct Run {
-    chance: Chance,
+    random: Random,
     folder: tempfile::TempDir,
     receiver: Receiver,
     agent: Process,
@@ -51,7 +50,7 @@ struct Run {
 }
 
 impl Run {
-    async fn begin(mut chance: Chance) -> Run {
+    async fn begin(mut random: Random) -> Run {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let receiver = Receiver::start().await.expect("a free port");
         let files = (0..FILES).map(|index| Log::create(folder.path(), index)).collect();
@@ -60,16 +59,17 @@ impl Run {
         let address = free_addresses(1).expect("a free port")[0];
         let flags = Flags { config, folder: folder.path().to_owned(), name: "agent", address, join: &[] };
         let agent = Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("starts");
-        let (change_agent, change_receiver) = (chance.later(300, 3000), chance.later(100, 1500));
+        let change_agent = Instant::now() + random.millis(300..3000);
+        let change_receiver = Instant::now() + random.millis(100..1500);
         let (is_dead, is_away, done) = (false, false, BTreeMap::new());
-        Run { chance, folder, receiver, agent, files, is_dead, is_away, change_agent, change_receiver, done }
+        Run { random, folder, receiver, agent, files, is_dead, is_away, change_agent, change_receiver, done }
     }
 
     async fn step(&mut self) {
         for file in &mut self.files {
-            file.write(&mut self.chance);
-            if self.chance.below(25) == 0 {
-                let what = file.rotate(&mut self.chance);
+            file.write(&mut self.random);
+            if self.random.below(25) == 0 {
+                let what = file.rotate(&mut self.random);
                 *self.done.entry(what).or_default() += 1;
             }
         }
@@ -85,7 +85,7 @@ impl Run {
 
     async fn change_receiver(&mut self) {
         self.is_away = !self.is_away;
-        match self.is_away.then(|| self.chance.below(3)) {
+        match self.is_away.then(|| self.random.below(3)) {
             None => {
                 self.receiver.answer(Answer::Accept);
                 self.receiver.up().await.expect("its port is its own");
@@ -94,21 +94,21 @@ impl Run {
             Some(1) => self.receiver.answer(Answer::HangUp),
             Some(_) => self.receiver.down().await,
         }
-        self.change_receiver = self.chance.later(100, 1500);
+        self.change_receiver = Instant::now() + self.random.millis(100..1500);
     }
 
     fn change_agent(&mut self) {
         if self.is_dead {
             self.agent.start_again().expect("starts");
             self.is_dead = false;
-            self.change_agent = self.chance.later(300, 3000);
+            self.change_agent = Instant::now() + self.random.millis(300..3000);
             return;
         }
         let is_running = self.agent.is_running().expect("a child");
         assert!(is_running, "it ended by itself:\n{}", self.agent.last_words(20));
-        let what = match self.chance.below(3) {
+        let what = match self.random.below(3) {
             0 => {
-                configure(self.folder.path(), &self.receiver, self.chance.below(50));
+                configure(self.folder.path(), &self.receiver, self.random.below(50));
                 self.agent.hang_up().expect("a child");
                 "reload"
             }
@@ -124,8 +124,11 @@ impl Run {
             }
         };
         *self.done.entry(what).or_default() += 1;
-        self.change_agent =
-            if self.is_dead { self.chance.later(0, 1500) } else { self.chance.later(300, 3000) };
+        self.change_agent = if self.is_dead {
+            Instant::now() + self.random.millis(0..1500)
+        } else {
+            Instant::now() + self.random.millis(300..3000)
+        };
     }
 
     /// What was written has time to arrive; then all is counted.
@@ -178,7 +181,7 @@ impl Log {
     fn create(folder: &Path, index: usize) -> Log {
         let path = folder.join(format!("app-{index}.log"));
         let mut log = Log { file: open(&path), path, index, next: 1 };
-        let first = log.text(0, "\n", &mut Chance(0));
+        let first = log.text(0, "\n", &mut Random::new(0));
         log.file.write_all(first.as_bytes()).expect("writable");
         log
     }
@@ -190,14 +193,14 @@ impl Log {
     }
 
     /// The entry as it is in the file: in some as a container runtime writes it, in up to three parts.
-    fn text(&self, number: u64, end: &str, chance: &mut Chance) -> String {
+    fn text(&self, number: u64, end: &str, random: &mut Random) -> String {
         let line = self.line(number);
         if !self.is_of_container() {
             return line + end;
         }
         let (mut rest, mut text) = (line.as_str(), String::new());
-        for _ in 0..chance.below(3) {
-            let (part, behind) = rest.split_at(chance.below(rest.len() as u64) as usize);
+        for _ in 0..random.below(3) {
+            let (part, behind) = rest.split_at(random.below(rest.len() as u64) as usize);
             rest = behind;
             text += &format!("2026-01-01T00:00:00.{number:09}Z stdout P {part}{end}");
         }
@@ -208,29 +211,29 @@ impl Log {
         self.index.is_multiple_of(2) && self.index > 0
     }
 
-    fn write(&mut self, chance: &mut Chance) {
-        let count = chance.below(6);
-        let end = if chance.below(2) == 0 { "\r\n" } else { "\n" };
+    fn write(&mut self, random: &mut Random) {
+        let count = random.below(6);
+        let end = if random.below(2) == 0 { "\r\n" } else { "\n" };
         let text: String =
-            (self.next..self.next + count).map(|number| self.text(number, end, chance)).collect();
+            (self.next..self.next + count).map(|number| self.text(number, end, random)).collect();
         self.next += count;
-        let (head, tail) = text.as_bytes().split_at(chance.below(text.len() as u64 + 1) as usize);
+        let (head, tail) = text.as_bytes().split_at(random.below(text.len() as u64 + 1) as usize);
         self.file.write_all(head).expect("writable");
-        if chance.below(10) == 0 {
+        if random.below(10) == 0 {
             std::thread::sleep(Duration::from_millis(2));
         }
         self.file.write_all(tail).expect("writable");
     }
 
     /// In one of the ways that programs have. Between two calls each line is complete.
-    fn rotate(&mut self, chance: &mut Chance) -> &'static str {
+    fn rotate(&mut self, random: &mut Random) -> &'static str {
         self.shift();
         let rotated = self.rotated(1, "");
-        match chance.below(5) {
+        match random.below(5) {
             0 => {
                 fs::rename(&self.path, &rotated).expect("there");
                 // Until it is told to open the new one, the program writes on.
-                self.write(chance);
+                self.write(random);
                 self.file = open(&self.path);
                 "renamed"
             }
@@ -242,13 +245,13 @@ impl Log {
             2 => {
                 fs::rename(&self.path, &rotated).expect("there");
                 self.file = open(&self.path);
-                compress(&rotated, chance);
+                compress(&rotated, random);
                 "renamed and compressed"
             }
             3 => {
                 fs::copy(&self.path, &rotated).expect("there");
                 self.file.set_len(0).expect("writable");
-                compress(&rotated, chance);
+                compress(&rotated, random);
                 "copied, truncated and compressed"
             }
             _ => {
@@ -256,7 +259,7 @@ impl Log {
                 self.file = open(&self.path);
                 let before = self.rotated(2, "");
                 if before.exists() {
-                    compress(&before, chance);
+                    compress(&before, random);
                 }
                 "renamed, the one before compressed"
             }
@@ -281,11 +284,11 @@ impl Log {
 }
 
 /// As compressors do it: the result grows under its name, then the original goes.
-fn compress(path: &Path, chance: &mut Chance) {
+fn compress(path: &Path, random: &mut Random) {
     let mut content = Vec::new();
     File::open(path).expect("there").read_to_end(&mut content).expect("readable");
     let create = |suffix: &str| File::create(format!("{}{suffix}", path.display())).expect("writable");
-    match chance.below(3) {
+    match random.below(3) {
         0 => {
             let mut packed = flate2::write::GzEncoder::new(create(".gz"), flate2::Compression::fast());
             packed.write_all(&content).expect("writable");
@@ -354,22 +357,6 @@ loki.write "all" {{
     let temporary = folder.join("config.alloy.new");
     fs::write(&temporary, text).expect("writable");
     fs::rename(temporary, folder.join("config.alloy")).expect("writable");
-}
-
-/// SplitMix64: enough chance for a test, and the same everywhere.
-struct Chance(u64);
-
-impl Chance {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
-    }
-
-    fn later(&mut self, from_ms: u64, to_ms: u64) -> Instant {
-        Instant::now() + Duration::from_millis(from_ms + self.below(to_ms - from_ms))
-    }
 }
 
 fn now() -> Duration {

@@ -8,11 +8,12 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use alloy_bin::formats::{check_otlp, for_each_otlp_item};
 use alloy_bin::telemetry::Signal;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::wait::until;
 
 const AGENTS: usize = 3;
 const SPANS: usize = 4;
@@ -49,8 +50,8 @@ fn drill() {
             start(&config, folder.path(), index, members)
         })
         .collect();
-    agents.iter().for_each(|agent| until("an agent is ready", || agent.is_ready()));
-    until("the agents see each other", || {
+    agents.iter().for_each(|agent| until("an agent is ready", &agents, || agent.is_ready()));
+    until("the agents see each other", &agents, || {
         agents.iter().all(|agent| {
             agent.get("/api/v0/web/peers").is_ok_and(|peers| peers.matches("participant").count() == AGENTS)
         })
@@ -67,12 +68,12 @@ fn drill() {
     agents[1].terminate(PATIENCE).expect("it ends");
     std::thread::sleep(Duration::from_secs(1));
     agents[1].start_again().expect("it starts");
-    until("it is ready", || agents[1].is_ready());
+    until("it is ready", &agents, || agents[1].is_ready());
     std::thread::sleep(2 * WAIT);
     agents[2].kill().expect("it ran");
     std::thread::sleep(2 * WAIT);
     agents[2].start_again().expect("it starts");
-    until("it is ready", || agents[2].is_ready());
+    until("it is ready", &agents, || agents[2].is_ready());
     // The traces that it had under decision are decided when the others had time to send what they have of them.
     std::thread::sleep(RETURN_WAIT);
     stop.store(true, Ordering::Relaxed);
@@ -249,12 +250,4 @@ fn endpoint(arrived: Arrived) -> SocketAddr {
         }
     });
     address
-}
-
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

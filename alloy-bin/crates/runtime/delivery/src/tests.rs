@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use alloy_formats::telemetry::{Labels, SampleBatch};
 use alloy_formats::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, compress, join, split};
+use alloy_testing::wait::eventually;
 use alloy_testing::{Answer, Counts, Receiver};
 
 /// The longest wait in a test. An operation that takes longer has hung.
@@ -153,17 +154,6 @@ impl Sending {
     async fn crash(self) {
         self.task.abort();
         assert!(self.task.await.unwrap_err().is_cancelled());
-    }
-}
-
-async fn eventually<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = attempt().await {
-            return found;
-        }
-        assert!(started.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

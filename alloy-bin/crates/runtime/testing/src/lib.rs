@@ -9,6 +9,8 @@
 //! | `logs.rs` | log files that grow and are rotated |
 //! | `log_sink.rs` | a receiver of logs inside the process |
 //! | `process.rs` | an agent as a child process, for tests that kill it |
+//! | `wait.rs` | waiting until something holds |
+//! | `random.rs` | seeded random numbers |
 //! | `messages.rs` | the protobuf messages that endpoints decode |
 //! | `client_model.rs` | the protobuf messages that targets expose |
 //! | `otlp.rs` | configurations of components, and OTLP messages, as short texts |
@@ -24,13 +26,16 @@ pub mod logs;
 pub mod messages;
 pub mod otlp;
 pub mod process;
+mod random;
 mod receiver;
 mod recorded;
 mod scripted;
 pub mod server;
 mod targets;
+pub mod wait;
 
 pub use log_sink::LogSink;
+pub use random::Random;
 pub use receiver::{Answer, Newer, Receiver};
 pub use recorded::{Counts, LineArrival, Recorded, SampleArrival, SeriesRecord, StreamRecord};
 pub use scripted::{Line, Scripted};

@@ -4,6 +4,7 @@
 use super::*;
 use alloy_component::http_client::parse_url;
 use alloy_delivery::Dialect;
+use alloy_testing::wait::until_async;
 
 /// Time after which a test is considered to hang.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -106,15 +107,6 @@ fn count(page: &str, name: &str) -> u64 {
     line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
 }
 
-pub(super) async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let waiting = async {
-        while !is_so() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("not in time: {what}"));
-}
-
 fn expected(lines: std::ops::Range<usize>) -> Vec<String> {
     let mut all: Vec<String> = lines.map(|line| format!("\"line {line} of all\"")).collect();
     all.sort();
@@ -133,7 +125,7 @@ async fn every_compression_arrives_over_both_protocols() {
             }
             // This message is larger than a request may be, so it is split.
             running.exporter.consume(&logs(30..330)).await.expect("room");
-            until(compression, || arrived(&receiver).len() >= 330).await;
+            until_async(compression, [], || arrived(&receiver).len() >= 330).await;
             assert_eq!(arrived(&receiver), expected(0..330), "{dialect:?} {compression}");
             assert!(receiver.script.taken.lock().unwrap().iter().all(|batch| batch.items <= 100));
             running.end().await;
@@ -149,13 +141,14 @@ async fn what_is_refused_for_now_is_sent_again_and_what_is_left_after_a_restart(
             Some(ConsumeError::Closed { by: "a".into(), reason: "b".into() });
         let running = exporter(&receiver, dialect, "", folder.path());
         running.exporter.consume(&logs(0..10)).await.expect("room");
-        until("a try", || count(&running.page(), "alloy_otelcol_exporter_retried_items_total") > 0).await;
+        until_async("a try", [], || count(&running.page(), "alloy_otelcol_exporter_retried_items_total") > 0)
+            .await;
         // The exporter retries for a limited time while it stops, and leaves the remaining data in
         // the log.
         running.end().await;
         *receiver.script.refusal.lock().unwrap() = None;
         let again = exporter(&receiver, dialect, "", folder.path());
-        until("the lines", || arrived(&receiver).len() >= 10).await;
+        until_async("the lines", [], || arrived(&receiver).len() >= 10).await;
         assert_eq!(arrived(&receiver), expected(0..10), "{dialect:?}");
         again.end().await;
     }
@@ -168,7 +161,10 @@ async fn what_an_endpoint_will_never_take_is_counted() {
         *receiver.script.drops.lock().unwrap() = 3;
         let running = exporter(&receiver, dialect, "", folder.path());
         running.exporter.consume(&logs(0..10)).await.expect("room");
-        until("an answer", || count(&running.page(), "otelcol_exporter_sent_log_records_total") > 0).await;
+        until_async("an answer", [], || {
+            count(&running.page(), "otelcol_exporter_sent_log_records_total") > 0
+        })
+        .await;
         let page = running.page();
         assert_eq!(count(&page, "otelcol_exporter_sent_log_records_total"), 7, "{page}");
         assert_eq!(count(&page, "otelcol_exporter_send_failed_log_records_total"), 3, "{page}");
@@ -206,13 +202,13 @@ async fn both_ends_know_each_other_by_their_certificates() {
             (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let unknown = exporter(&receiver, dialect, &of(&stranger), other.path());
         unknown.exporter.consume(&logs(10..20)).await.expect("room");
-        until("the stranger is turned away", || {
+        until_async("the stranger is turned away", [], || {
             count(&unknown.page(), "alloy_otelcol_exporter_retried_items_total") > 0
         })
         .await;
         let known = exporter(&receiver, dialect, &of(&client), folder.path());
         known.exporter.consume(&logs(0..10)).await.expect("room");
-        until("the lines", || arrived(&receiver).len() >= 10).await;
+        until_async("the lines", [], || arrived(&receiver).len() >= 10).await;
         assert_eq!(arrived(&receiver), expected(0..10), "{dialect:?}");
         known.end().await;
         unknown.task.abort();

@@ -3,8 +3,8 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::exporting::until;
 use super::*;
+use alloy_testing::wait::until_async;
 
 async fn open(receiver: &Receiver) -> TcpStream {
     let address = receiver.http.trim_start_matches("http://").to_owned();
@@ -51,12 +51,12 @@ async fn requests_that_would_take_too_much_memory_together_are_told_to_come_agai
         let line = text.lines().find(|line| line.starts_with("alloy_otelcol_receiver_request_bytes "));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<usize>().ok()).expect("a figure")
     };
-    until("both are read", || held() >= 2 * part.len()).await;
+    until_async("both are read", [], || held() >= 2 * part.len()).await;
     let third = post(&receiver, &[PROTOBUF], part.clone()).await;
     assert_eq!(third.head.status(), 429);
     assert_eq!(third.head.headers()["retry-after"], "1");
     drop(waiting);
-    until("the memory is given back", || held() == 0).await;
+    until_async("the memory is given back", [], || held() == 0).await;
     assert_eq!(post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status(), 200);
 }
 
@@ -73,7 +73,7 @@ async fn what_is_under_way_when_it_stops_is_answered_and_nobody_comes_in_then() 
         let receiver = receiver.clone();
         async move { post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status() }
     });
-    until("both are under way", || {
+    until_async("both are under way", [], || {
         Arc::strong_count(&receiver.script) > 2 && {
             let mut page = alloy_formats::telemetry::Page::default();
             receiver.ingest.collect(&mut page);

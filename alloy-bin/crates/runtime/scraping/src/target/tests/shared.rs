@@ -2,6 +2,7 @@
 
 use super::*;
 use alloy_component::ownership::{self, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
+use alloy_testing::wait::until_async;
 
 /// Starts a member in this process. It runs until the token is cancelled.
 async fn member(name: &str, join_addresses: Vec<String>, stop: &CancellationToken) -> Ownership {
@@ -14,14 +15,6 @@ async fn member(name: &str, join_addresses: Vec<String>, stop: &CancellationToke
     ownership
 }
 
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// Returns the shard of a member that acts on the target, beside another member that runs until `other` is cancelled.
 async fn acting(world: &World, other: &CancellationToken) -> Shard {
     let me = member("me", Vec::new(), &CancellationToken::new()).await;
@@ -30,7 +23,7 @@ async fn acting(world: &World, other: &CancellationToken) -> Shard {
     me.activate().await;
     assert!(matches!(shard.next().await, Turn::Start { .. }));
     member("other", vec![me.peers()[0].address.clone()], other).await;
-    until("they see each other", || me.peers().len() == 2).await;
+    until_async("they see each other", [], || me.peers().len() == 2).await;
     shard
 }
 
@@ -63,9 +56,9 @@ async fn all_batches_have_the_shared_lane() {
     let (world, lanes) = (World::new().await, Arc::new(Lanes::default()));
     let solo = ownership::start(&ClusterFlags::default(), "host", ([127, 0, 0, 1], 1).into()).await.unwrap();
     let living = begin(&world, &solo.ownership.shard("test", Sharing::Clustered), lanes.clone());
-    until("known series", || lanes.0.lock().unwrap().len() >= 5).await;
+    until_async("known series", [], || lanes.0.lock().unwrap().len() >= 5).await;
     world.targets.behave(0, Behaviour::Status(503));
-    until("a failure", || world.figures.failures.load(Ordering::Relaxed) > 0).await;
+    until_async("a failure", [], || world.figures.failures.load(Ordering::Relaxed) > 0).await;
     living.stop.cancel();
     let farewell = living.task.await.unwrap().farewell().lane();
     let lanes: BTreeSet<u64> = lanes.0.lock().unwrap().iter().copied().chain([farewell]).collect();
@@ -79,7 +72,7 @@ async fn nothing_is_written_after_a_stall_until_the_target_is_claimed_again() {
     world.targets.behave(0, Behaviour::Hang);
     let shard = acting(&world, &CancellationToken::new()).await;
     let living = begin(&world, &shard, world.recorder.clone());
-    until("a scrape runs", || !world.targets.scrapes(0).is_empty()).await;
+    until_async("a scrape runs", [], || !world.targets.scrapes(0).is_empty()).await;
     world.targets.behave(0, Behaviour::Text);
     // The runtime has one thread, so this stalls all tasks.
     std::thread::sleep(Duration::from_secs(2));
@@ -101,12 +94,12 @@ async fn a_member_that_hears_nobody_writes_failures_only_for_a_target_that_it_ha
     world.targets.behave(0, Behaviour::Status(503));
     // The first scrapes fail before the member has noticed the silence.
     let _living = begin(&world, &shard, world.recorder.clone());
-    until("some scrapes", || world.targets.scrapes(0).len() >= 4).await;
+    until_async("some scrapes", [], || world.targets.scrapes(0).len() >= 4).await;
     assert_eq!(ups(&world), [0.0; 0]);
     world.targets.behave(0, Behaviour::Text);
-    until("the target is up", || ups(&world).last() == Some(&1.0)).await;
+    until_async("the target is up", [], || ups(&world).last() == Some(&1.0)).await;
     world.targets.behave(0, Behaviour::Status(503));
-    until("the target is down", || ups(&world).last() == Some(&0.0)).await;
+    until_async("the target is down", [], || ups(&world).last() == Some(&0.0)).await;
 }
 
 #[tokio::test]
@@ -121,11 +114,11 @@ async fn a_member_that_was_cut_off_from_several_makes_up_for_no_slot() {
     for name in ["one", "two"] {
         member(name, vec![address.clone()], &others).await;
     }
-    until("they see each other", || me.peers().len() == 3).await;
+    until_async("they see each other", [], || me.peers().len() == 3).await;
     others.cancel();
-    until("it is cut off", || shard.keeper().is_cut_off_from_several()).await;
+    until_async("it is cut off", [], || shard.keeper().is_cut_off_from_several()).await;
     let living = begin(&world, &shard, world.recorder.clone());
-    until("a scrape", || !world.targets.scrapes(0).is_empty()).await;
+    until_async("a scrape", [], || !world.targets.scrapes(0).is_empty()).await;
     let stopped_ms = now_ms();
     living.stop.cancel();
     let last_slot_ms = living.task.await.unwrap().last_slot_ms.expect("the slots count as taken");
