@@ -19,8 +19,6 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 use self::model::{Batch, Process, Reference, Span, Tag, TagValue};
-use super::attributes::{AnyValue, Attributes, Scalar};
-use super::build::put_text;
 use alloy_formats::proto::otlp::{
     event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
     status_code,
@@ -29,6 +27,8 @@ use alloy_formats::protobuf::tag;
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_integer, put_message, put_varint};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_otlp_core::encoded::put_text;
+use alloy_otlp_core::{AnyValue, Attributes, Scalar};
 
 pub use thrift::ThriftProtocol;
 

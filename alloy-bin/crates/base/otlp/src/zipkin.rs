@@ -7,8 +7,6 @@ mod tests;
 use std::collections::BTreeMap;
 
 use self::model::{Annotation, Endpoint, Span};
-use super::attributes::{AnyValue, Scalar, put_pair};
-use super::build::put_text;
 use alloy_formats::proto::otlp::{
     event, export_request, link, resource, resource_items, scope, scope_items, span, span_kind, status,
     status_code,
@@ -16,6 +14,8 @@ use alloy_formats::proto::otlp::{
 use alloy_formats::protobuf::tag::{delimited, fixed64, varint};
 use alloy_formats::protobuf::{put_bytes, put_integer, put_message};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
+use alloy_otlp_core::encoded::{put_pair, put_text};
+use alloy_otlp_core::{AnyValue, Scalar};
 
 /// The reason why spans were refused.
 #[derive(Debug, thiserror::Error)]

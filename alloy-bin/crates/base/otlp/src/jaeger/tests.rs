@@ -1,7 +1,7 @@
 //! One span in all encodings. Apache Thrift for Python and Google's protobuf have written them.
 
 use super::*;
-use crate::{otlp_from_json, print_otlp};
+use alloy_otlp_core::{otlp_from_json, print_otlp};
 
 /// A batch in the encoding binary, as it is sent over HTTP.
 const BATCH: &str = "\
@@ -72,7 +72,7 @@ fn a_span_is_the_same_in_all_encodings() {
     ] {
         let batch = batch.unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(print_otlp(&batch), print_otlp(&expected()), "{name}");
-        let checked = crate::check_otlp(Signal::Traces, batch.body.clone()).expect("valid");
+        let checked = alloy_otlp_core::check_otlp(Signal::Traces, batch.body.clone()).expect("valid");
         assert_eq!((checked.items, batch.items), (1, 1));
     }
 }
@@ -90,7 +90,7 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
                 let mut changed = whole.clone();
                 changed[at] ^= change;
                 if let Ok(batch) = jaeger_packet_to_otlp(&changed, protocol) {
-                    assert!(crate::check_otlp(Signal::Traces, batch.body).is_ok());
+                    assert!(alloy_otlp_core::check_otlp(Signal::Traces, batch.body).is_ok());
                 }
             }
         }
@@ -102,7 +102,7 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
             let mut changed = whole.clone();
             changed[at] ^= change;
             if let Ok(batch) = jaeger_protobuf_to_otlp(&changed) {
-                assert!(crate::check_otlp(Signal::Traces, batch.body).is_ok());
+                assert!(alloy_otlp_core::check_otlp(Signal::Traces, batch.body).is_ok());
             }
         }
     }

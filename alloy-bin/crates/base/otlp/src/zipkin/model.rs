@@ -7,10 +7,10 @@ use std::fmt;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::super::value::all;
 use super::ZipkinError;
 use alloy_formats::proto::map_entry;
 use alloy_formats::wire::{Field, Fields};
+use alloy_otlp_core::encoded::all;
 
 // The fields of `zipkin.proto`.
 alloy_formats::proto_numbers! {

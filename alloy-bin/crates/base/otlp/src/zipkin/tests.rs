@@ -1,7 +1,7 @@
 //! Spans of Zipkin's clients, and of OpenTelemetry's exporters for Zipkin.
 
 use super::*;
-use crate::{check_otlp, otlp_from_json, print_otlp};
+use alloy_otlp_core::{check_otlp, otlp_from_json, print_otlp};
 
 #[track_caller]
 fn check(text: &str, reads_tags: bool, expected: &str) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 /// The crates that the agent consists of.
-const CRATES: [&str; 31] = [
+const CRATES: [&str; 32] = [
     "alloy_bin",
     "alloy_component",
     "alloy_config",
@@ -22,6 +22,7 @@ const CRATES: [&str; 31] = [
     "alloy_loki",
     "alloy_otelcol",
     "alloy_otlp",
+    "alloy_otlp_core",
     "alloy_ottl",
     "alloy_ownership",
     "alloy_process",

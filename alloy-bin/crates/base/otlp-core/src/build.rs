@@ -227,7 +227,9 @@ fn put_attributes(out: &mut Vec<u8>, tag: u8, attributes: &NewAttributes<'_>) {
     attributes.iter().for_each(|(name, value)| put_pair(out, tag, name, value));
 }
 
-pub(super) fn put_text(out: &mut Vec<u8>, tag: u8, text: &str) {
+/// Writes a text field, unless the text is empty.
+#[inline]
+pub fn put_text(out: &mut Vec<u8>, tag: u8, text: &str) {
     if !text.is_empty() {
         put_bytes(out, tag, text.as_bytes());
     }

@@ -16,7 +16,7 @@ pub(super) fn fields(message: &[u8]) -> impl Iterator<Item = (u64, Field<'_>)> {
 }
 
 /// Returns the messages, strings or byte fields with this number.
-pub(super) fn all(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
+pub fn all(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
     fields(message).filter_map(move |(number, field)| match field {
         Field::Bytes(bytes) if number == wanted => Some(bytes),
         _ => None,

@@ -252,7 +252,7 @@ impl<'b> Attributes<'b> {
     }
 
     /// Writes the attributes as fields with this tag.
-    pub(super) fn write(&self, out: &mut Vec<u8>, tag: u8) {
+    pub fn write(&self, out: &mut Vec<u8>, tag: u8) {
         for pair in &self.pairs {
             match pair.received {
                 [] => put_pair_bytes(out, tag, &pair.name, &pair.value),
@@ -275,7 +275,7 @@ impl<'b> Pair<'b> {
 }
 
 /// Writes a `KeyValue` message.
-pub(super) fn put_pair(out: &mut Vec<u8>, tag: u8, name: &str, value: &AnyValue<'_>) {
+pub fn put_pair(out: &mut Vec<u8>, tag: u8, name: &str, value: &AnyValue<'_>) {
     put_pair_bytes(out, tag, name.as_bytes(), value);
 }
 
