@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{check_otlp, count_otlp_items};
+use alloy_otlp_core::{check_otlp, count_otlp_items};
 
 use crate::compile::Compiler;
 use crate::context::{Context, Scene};

@@ -6,7 +6,7 @@ mod messages;
 mod texts;
 
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 
 use crate::{Conditions, Context, ErrorMode, Fault, Statements, filter, transform};
 

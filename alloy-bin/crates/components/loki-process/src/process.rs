@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::stages::Pipeline;
-use alloy_component::now_ns;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
+use alloy_system::now_ns;
 
 mod blocks;
 mod databases;

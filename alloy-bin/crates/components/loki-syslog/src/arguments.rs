@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alloy_component::LogsReceiver;
-use alloy_component::relabel::Rules;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_go_compat::address::is_listen_address;
+use alloy_relabel::Rules;
 use alloy_server::TlsBlock;
 
 use crate::message::{Cisco, Format};

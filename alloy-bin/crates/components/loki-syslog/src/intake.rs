@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use twox_hash::XxHash64;
 
-use alloy_component::relabel::{LabelSet, Rules};
-use alloy_component::{ConsumeError, Current, Fanout, Health, UniqueTimes};
+use alloy_component::{ConsumeError, Current, Fanout, Health};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, metrics};
+use alloy_relabel::{LabelSet, Rules};
+use alloy_system::UniqueTimes;
 
 use crate::arguments::Reading;
 use crate::framing::Frame;

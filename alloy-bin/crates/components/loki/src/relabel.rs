@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, LogsReceiver,
     Unfinished, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics};
+use alloy_relabel::{LabelSet, Rules};
 
 /// The arguments of the block.
 pub struct Arguments {

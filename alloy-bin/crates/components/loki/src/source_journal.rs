@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use self::child::Journalctl;
 use self::entries::Entry;
 use self::lines::Shape;
-use alloy_component::relabel::Rules;
 use alloy_component::{Component, Context, ExportType, Fanout, Health, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics};
+use alloy_relabel::Rules;
 use alloy_tailing::legacy_entries;
 
 mod child;

@@ -9,7 +9,7 @@ use std::hint::black_box;
 
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{Packing, check_otlp, join_otlp, otlp_from_json, otlp_part};
+use alloy_otlp_core::{Packing, check_otlp, join_otlp, otlp_from_json, otlp_part};
 use alloy_ottl::{Conditions, Context, ErrorMode, filter};
 use alloy_processors::Process;
 use alloy_processors::processor_attributes::ProcessorAttributes;

@@ -1,7 +1,7 @@
 //! Values of attributes in configurations: `value = 5` is an integer, `value = 5.5` a double.
 
 use alloy_config::{ConversionError, FromValue, Number, Value};
-use alloy_otlp::{AnyValue, Scalar};
+use alloy_otlp_core::{AnyValue, Scalar};
 
 /// The value of an attribute, encoded once when the configuration is loaded.
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@ use crate::attribute_value::AttributeValue;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::Signal;
 use alloy_go_compat::regex::go_regex;
-use alloy_otlp::{AnyValue, Attributes, OtlpItem, Scalar};
+use alloy_otlp_core::{AnyValue, Attributes, OtlpItem, Scalar};
 
 /// The items that a processor changes: those that match `include`, without those that match
 /// `exclude`.

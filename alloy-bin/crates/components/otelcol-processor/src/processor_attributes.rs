@@ -9,7 +9,7 @@ use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_go_compat::regex::go_regex;
-use alloy_otlp::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
+use alloy_otlp_core::{AnyValue, Attributes, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 use sha2::{Digest as _, Sha256};
 
 /// The component `otelcol.processor.attributes`.

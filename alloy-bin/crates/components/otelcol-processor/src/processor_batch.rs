@@ -15,7 +15,7 @@ use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Histogram, OtlpBatch, Page, metrics, write_metrics};
-use alloy_otlp::{join_otlp, otlp_part};
+use alloy_otlp_core::{join_otlp, otlp_part};
 
 /// The arguments of `otelcol.processor.batch`.
 pub struct Arguments {

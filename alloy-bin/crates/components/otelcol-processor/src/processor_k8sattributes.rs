@@ -17,7 +17,7 @@ use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, He
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics, write_metrics};
 use alloy_kube_client::{Access, Api};
-use alloy_otlp::{OtlpEditor, OtlpResource, edit_otlp};
+use alloy_otlp_core::{OtlpEditor, OtlpResource, edit_otlp};
 
 /// The arguments of `otelcol.processor.k8sattributes`.
 pub struct Arguments {

@@ -8,7 +8,7 @@ use crate::processing::Process;
 use crate::sampling::{Randomness, Threshold, TraceState};
 use alloy_config::{Body, ConversionError, FromValue, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_otlp::{AnyValue, OtlpEditor, OtlpItem, Scalar, edit_otlp};
+use alloy_otlp_core::{AnyValue, OtlpEditor, OtlpItem, Scalar, edit_otlp};
 
 /// The component `otelcol.processor.probabilistic_sampler`.
 pub struct ProcessorProbabilisticSampler {

@@ -16,7 +16,7 @@ use crate::output::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
-use alloy_otlp::{OtlpEditor, OtlpResource, edit_otlp};
+use alloy_otlp_core::{OtlpEditor, OtlpResource, edit_otlp};
 
 /// The arguments of `otelcol.processor.resourcedetection`.
 pub struct Arguments {

@@ -2,8 +2,8 @@
 
 use super::authentication::Credentials;
 use crate::otlp::{ClientTls, DebugMetrics, Handler};
-use alloy_component::http_client::{self, OAuth2Options};
 use alloy_config::{Body, Decode, meaningless, only, refused};
+use alloy_http::{self as http_client, OAuth2Options};
 
 /// The arguments of `otelcol.auth.oauth2`.
 #[derive(PartialEq)]

@@ -14,7 +14,7 @@ use crate::summaries::Instance;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
-use alloy_otlp::{
+use alloy_otlp_core::{
     AnyValue, MetricKind, NewMetric, NewPoint, NewResource, NewScope, NewValue, Scalar,
     for_each_otlp_resource, new_otlp_metrics,
 };

@@ -11,7 +11,7 @@ use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Ot
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs};
+use alloy_otlp_core::{AnyValue, Attributes, NewRecord, OtlpItem, for_each_otlp_item, new_otlp_logs};
 
 /// The arguments of `otelcol.connector.spanlogs`.
 pub struct Arguments {

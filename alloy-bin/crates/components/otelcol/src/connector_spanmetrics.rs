@@ -9,10 +9,10 @@ use tokio_util::sync::CancellationToken;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
 use crate::summaries::{Instance, Summaries};
-use alloy_component::ownership::Sharing;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
+use alloy_ownership::Sharing;
 use alloy_traces::{Owner, Shared};
 
 /// The arguments of `otelcol.connector.spanmetrics`.

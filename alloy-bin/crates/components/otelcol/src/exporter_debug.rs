@@ -10,7 +10,7 @@ use crate::otlp::DebugMetrics;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::print_otlp;
+use alloy_otlp_core::print_otlp;
 
 /// The arguments of `otelcol.exporter.debug`.
 #[derive(Clone, Copy)]

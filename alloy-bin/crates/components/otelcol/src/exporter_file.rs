@@ -13,7 +13,7 @@ use crate::otlp::DebugMetrics;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::otlp_to_json;
+use alloy_otlp_core::otlp_to_json;
 
 /// The arguments of `otelcol.exporter.file`.
 #[derive(Debug, Clone, PartialEq)]

@@ -13,7 +13,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics};
-use alloy_otlp::{first_resource, otlp_to_loki};
+use alloy_otlp_core::{first_resource, otlp_to_loki};
 
 /// The arguments of `otelcol.exporter.loki`.
 pub struct Arguments(Fanout<LogBatch>);

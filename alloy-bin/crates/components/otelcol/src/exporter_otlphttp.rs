@@ -7,10 +7,10 @@ use http::Uri;
 
 use crate::otlp::{ClientBlock, Common, Destination, Exporter};
 use alloy_component::Context;
-use alloy_component::http_client::parse_url;
 use alloy_config::{Body, Decode};
 use alloy_delivery::{Dialect, SinkArguments, SinkComponent};
 use alloy_formats::telemetry::Signal;
+use alloy_http::parse_url;
 
 /// The arguments of `otelcol.exporter.otlphttp`.
 #[derive(PartialEq)]

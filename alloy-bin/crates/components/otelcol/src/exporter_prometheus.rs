@@ -21,16 +21,15 @@ use tokio_util::sync::CancellationToken;
 use self::recurrence::{Next, Recurrence};
 use self::sharing::Shared;
 use crate::otlp::DebugMetrics;
-use alloy_component::ownership::Sharing;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Fanout, Lanes, MetricsReceiver, OtelConsumer,
-    export,
+    Component, ConsumeError, Consumer, Context, ExportType, Fanout, MetricsReceiver, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
-    Collect, OtlpBatch, Page, SampleBatch, Signal, metrics, shared_lane, write_metrics,
+    Collect, Lanes, OtlpBatch, Page, SampleBatch, Signal, metrics, shared_lane, write_metrics,
 };
-use alloy_otlp::{Deltas, PrometheusOptions, Resource, Translated, Writer};
+use alloy_otlp_core::{Deltas, PrometheusOptions, Resource, Translated, Writer};
+use alloy_ownership::Sharing;
 
 /// The arguments of `otelcol.exporter.prometheus`.
 pub struct Arguments {

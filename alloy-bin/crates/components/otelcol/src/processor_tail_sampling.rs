@@ -7,10 +7,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
 use crate::tail_sampling::{Desk, Settings};
-use alloy_component::ownership::Sharing;
 use alloy_component::{Component, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::Page;
+use alloy_ownership::Sharing;
 use alloy_traces::Shared;
 
 /// The arguments of `otelcol.processor.tail_sampling`.

@@ -9,7 +9,7 @@ use crate::otlp::Output;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{LogBatch, Signal};
-use alloy_otlp::loki_to_otlp;
+use alloy_otlp_core::loki_to_otlp;
 
 /// The arguments of `otelcol.receiver.loki`.
 pub struct Arguments(Output);

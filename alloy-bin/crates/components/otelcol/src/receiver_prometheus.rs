@@ -11,7 +11,7 @@ use crate::otlp::{DebugMetrics, Output};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, metrics};
-use alloy_otlp::prometheus_to_otlp;
+use alloy_otlp_core::prometheus_to_otlp;
 
 /// The arguments of `otelcol.receiver.prometheus`.
 pub struct Arguments(Output);

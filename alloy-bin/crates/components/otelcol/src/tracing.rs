@@ -15,7 +15,7 @@ use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{
     OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work, write_metrics,
 };
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 
 /// Interval at which spans are sent.
 const PACE: Duration = Duration::from_secs(1);

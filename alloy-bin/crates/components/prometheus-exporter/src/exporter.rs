@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use alloy_component::Target;
-use alloy_component::http_client::{IN_MEMORY_ADDRESS, InMemoryPage, PageSource, serve_in_memory};
 use alloy_component::{Context, ExportType, export};
 use alloy_config::Value;
+use alloy_http::{IN_MEMORY_ADDRESS, InMemoryPage, PageSource, serve_in_memory};
 
 /// The exports of every exporter.
 pub(super) const EXPORTS: &[ExportType] = &[("targets", export::targets)];

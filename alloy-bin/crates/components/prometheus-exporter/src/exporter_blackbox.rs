@@ -14,9 +14,9 @@
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use alloy_component::http_client::{InMemoryPage, PageRequest, make_in_memory};
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::Value;
+use alloy_http::{InMemoryPage, PageRequest, make_in_memory};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
@@ -73,7 +73,7 @@ impl Component for ExporterBlackbox {
             Arc::new(move |request: PageRequest| {
                 let prober = state.read().unwrap_or_else(PoisonError::into_inner).prober.clone();
                 let answer = async move { prober.answer(request).await };
-                Box::pin(answer) as alloy_component::http_client::PageFuture
+                Box::pin(answer) as alloy_http::PageFuture
             })
         };
         let page = make_in_memory(&exporter::path(&context.id), maker);

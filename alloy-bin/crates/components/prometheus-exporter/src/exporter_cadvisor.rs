@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use alloy_component::http_client::{InMemoryPage, PageFuture, PageRequest, make_in_memory};
 use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
+use alloy_http::{InMemoryPage, PageFuture, PageRequest, make_in_memory};
 use async_trait::async_trait;
 use http::StatusCode;
 use tokio_util::sync::CancellationToken;

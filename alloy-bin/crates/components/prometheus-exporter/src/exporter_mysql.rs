@@ -12,9 +12,9 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use alloy_component::http_client::{InMemoryPage, PageFuture, PageRequest, make_in_memory};
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::Value;
+use alloy_http::{InMemoryPage, PageFuture, PageRequest, make_in_memory};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::exporter;
-use alloy_component::http_client::{InMemoryPage, OWN_PAGE, in_memory_page};
 use alloy_component::{Component, Context, ExportType};
 use alloy_config::{Body, Decode};
+use alloy_http::{InMemoryPage, OWN_PAGE, in_memory_page};
 
 /// The component has no arguments.
 pub struct Arguments;

@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 use self::arguments::Arguments;
 use self::host::{Host, gauge};
 use super::exporter;
-use alloy_component::http_client::InMemoryPage;
 use alloy_component::{Component, Context, ExportType};
 use alloy_formats::telemetry::Page;
+use alloy_http::InMemoryPage;
 
 mod adjtimex;
 mod arguments;

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::relabel::{CacheLimit, Relabeler, Rules};
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, MetricsReceiver, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
+use alloy_relabel::{CacheLimit, Relabeler, Rules};
 
 /// The arguments of the block.
 pub struct Arguments {

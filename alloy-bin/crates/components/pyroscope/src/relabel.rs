@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, ProfilesReceiver,
     export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, ProfileBatch, metrics, write_metrics};
+use alloy_relabel::{LabelSet, Rules};
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -10,11 +10,11 @@
 use bytes::Bytes;
 use http::{HeaderValue, Request, Uri, header};
 
-use alloy_component::http_client::escape;
 use alloy_formats::protobuf::tag::delimited;
 use alloy_formats::telemetry::{Labels, Profile, ProfileContent};
 use alloy_formats::wire::{Field, Fields};
 use alloy_formats::{put_bytes, put_varint};
+use alloy_http::escape;
 
 /// The path of the push API, below the URL of the endpoint.
 pub(crate) const PUSH: &str = "/push.v1.PusherService/Push";

@@ -31,12 +31,12 @@ use self::arguments::Options;
 use self::fetch::fetch;
 use self::increase::Increase;
 use self::job::{Job, Jobs};
-use alloy_component::http_client::HttpClient;
-use alloy_component::ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
 use alloy_formats::telemetry::{
     Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
 };
+use alloy_http::HttpClient;
+use alloy_ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_scraping::{Slots, now_ms};
 
 /// The `pyroscope.scrape` component.

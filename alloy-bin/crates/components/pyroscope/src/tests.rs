@@ -16,8 +16,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::Registration;
-use alloy_component::ownership::{self, ClusterFlags};
 use alloy_graph::{Checked, Host};
+use alloy_ownership::{self as ownership, ClusterFlags};
 use alloy_testing::process::free_addresses;
 use alloy_testing::server::{Body, Handler, HangUp, Server, answer};
 

@@ -9,8 +9,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
 use super::succession;
 use super::unowned::Unowned;
-use alloy_component::http_client::{HttpClientOptions, checked_url, parse_url};
 use alloy_config::{Body, ByteSize, Decode, Secret, always, check_backoff, meaningless};
+use alloy_http::{HttpClientOptions, checked_url, parse_url};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
 #[derive(Debug, Clone, PartialEq)]

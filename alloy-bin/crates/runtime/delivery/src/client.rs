@@ -11,8 +11,8 @@ use super::Rejection;
 use super::answer::{Obstacle, Verdict};
 use super::options::{Dialect, Endpoint, NewerForm, OnTooManyRequests};
 use super::standing::Standing;
-use alloy_component::http_client::HttpClient;
 use alloy_formats::telemetry::Work;
+use alloy_http::HttpClient;
 
 /// The header that names the tenant that owns the data.
 pub(super) const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");

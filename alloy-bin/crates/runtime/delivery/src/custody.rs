@@ -153,7 +153,7 @@ impl Custody {
             Some(with_points) => {
                 // Earlier agents would drop records that they cannot read. They refuse these segments.
                 wal.refuse_version_1();
-                alloy_component::storage::raise_format(directory)?;
+                alloy_system::storage::raise_format(directory)?;
                 Some((Bases::new(wal.consumer(bases::CONSUMER, Start::Oldest)?), with_points))
             }
             None => None,

@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::unowned::Unowned;
 use super::{EndpointBlock, Error, Options, Outbox, Piece};
-use alloy_component::ownership::Ownership;
 use alloy_component::{Context, Health, Removal};
+use alloy_ownership::Ownership;
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);

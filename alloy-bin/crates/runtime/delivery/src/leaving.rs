@@ -13,8 +13,8 @@ use super::parcel::Parcel;
 use super::record::Refers;
 use super::sender::Sender;
 use super::{Clear, Piece, Series};
-use alloy_component::ownership::{Destination, REQUEST_BYTES_MAX, Relay};
 use alloy_formats::telemetry::random;
+use alloy_ownership::{Destination, REQUEST_BYTES_MAX, Relay};
 
 /// The size at which a parcel is complete. Each one waits for a sync.
 const PARCEL_BYTES: usize = 4 << 20;

@@ -84,8 +84,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::ConsumeError;
-use alloy_component::ownership::{Ownership, Relay};
 use alloy_formats::telemetry::{Collect, Page, metrics};
+use alloy_ownership::{Ownership, Relay};
 pub use group::Group;
 pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
 

@@ -18,7 +18,7 @@ use super::order::Order;
 use super::parcel::Parcel;
 use super::sender::{Sender, Sending};
 use super::{LogLimits, LogState, Options};
-use alloy_component::ownership::Recipient;
+use alloy_ownership::Recipient;
 
 /// The name of the folder with the adopted logs.
 const ADOPTED: &str = "adopted";

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Uri};
 
 use super::Clearance;
-use alloy_component::http_client::HttpClientOptions;
 use alloy_formats::{Part, SpliceError};
+use alloy_http::HttpClientOptions;
 
 /// The options of one outbox: the endpoint, its log, and the pace of sending.
 #[derive(Debug, Clone)]

@@ -26,8 +26,8 @@ pub(super) use self::gate::Gate;
 pub(super) use self::index::Index;
 use super::logs::Logs;
 use super::sender::Sender;
-use alloy_component::ownership::{Backlog, BacklogStatus, Destination};
 use alloy_formats::telemetry::{Page, write_metrics};
+use alloy_ownership::{Backlog, BacklogStatus, Destination};
 
 /// The interval of reports while a log has undelivered records, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);

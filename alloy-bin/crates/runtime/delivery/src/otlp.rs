@@ -12,7 +12,7 @@ use super::answer::{Obstacle, Verdict};
 use super::client::{Outcome, beginning, retry_after, shown};
 use super::options::Dialect;
 use alloy_http::grpc::{self, Reply};
-use alloy_otlp::{PackedRequest, rejected_by_response, retry_delay};
+use alloy_otlp_core::{PackedRequest, rejected_by_response, retry_delay};
 
 /// Maximum number of bytes that are read of an answer.
 const ANSWER_BYTES: usize = 64 << 10;

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 
 use super::{Clear, Clearance};
-use alloy_component::ownership::Tenures;
 use alloy_formats::telemetry::Origin;
+use alloy_ownership::Tenures;
 
 #[async_trait]
 impl Clearance for Tenures {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::node::{Node, Role};
 use alloy_component::Changes;
-use alloy_component::ownership::Ownership;
+use alloy_ownership::Ownership;
 
 /// The interval of the reports while a discovery has not answered. An empty answer changes no exports, so it does not
 /// wake the graph.

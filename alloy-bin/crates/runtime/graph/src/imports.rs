@@ -19,7 +19,7 @@ use super::load::{self, Texts};
 use super::modules::{ImportFile, ImportString, Origin};
 use super::node::content;
 use alloy_component::Changes;
-use alloy_component::http_client::{HttpClient, PolledUrl};
+use alloy_http::{HttpClient, PolledUrl};
 
 /// The modules that were read, by the ids of their blocks.
 #[derive(Clone, Default)]

@@ -15,8 +15,8 @@ use alloy_config::{Argument, Scope, Value};
 use alloy_formats::telemetry::Page;
 
 use alloy_component::Changes;
-use alloy_component::relabel::Rules;
 use alloy_component::{Context, Refusal, Registration, Running, SharedTarget, Watcher};
+use alloy_relabel::Rules;
 
 /// The maximum time for one component to stop. After it, the component is aborted. A component's
 /// own flush is shorter.

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use alloy_component::relabel::Rules;
 use alloy_component::{Item, SharedTarget, Watcher, has_receiver};
 use alloy_config::{FromValue, Value};
+use alloy_relabel::Rules;
 
 use super::live::Live;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use alloy_component::ownership::Ownership;
 use alloy_config::syntax::Diagnostics;
+use alloy_ownership::Ownership;
 
 use super::live::{Given, Live};
 use alloy_component::Changes;

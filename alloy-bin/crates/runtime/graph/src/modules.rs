@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::git::GitModule;
-use alloy_component::http_client::PolledUrl;
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_http::PolledUrl;
 
 /// An `argument` block.
 pub(super) struct Argument {

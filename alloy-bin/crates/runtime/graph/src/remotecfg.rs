@@ -25,8 +25,9 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, Context, ExportType, Registration, export, storage};
+use alloy_component::{Component, Context, ExportType, Registration, export};
 use alloy_formats::telemetry::{Collect, Page, metrics, write_metrics};
+use alloy_system::storage;
 
 use self::api::{Answer, Api, Outcome};
 use self::arguments::Arguments;

@@ -29,10 +29,7 @@ impl alloy_server::Components for Graph {
         self.status().refused()
     }
 
-    fn relabeled(
-        &self,
-        id: &str,
-    ) -> Option<(Vec<alloy_component::SharedTarget>, alloy_component::relabel::Rules)> {
+    fn relabeled(&self, id: &str) -> Option<(Vec<alloy_component::SharedTarget>, alloy_relabel::Rules)> {
         self.lives().into_iter().find(|live| **live.id() == *id)?.relabeled()
     }
 

@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use alloy_component::ownership::{self, ClusterFlags};
 use alloy_component::{Component, Context, ExportType, Health, Polled, Registration, export};
 use alloy_config::{Body, Decode, Number, Value};
 use alloy_formats::telemetry::{Collect, Page};
+use alloy_ownership::{self as ownership, ClusterFlags};
 use alloy_server::Components as _;
 
 mod checks;

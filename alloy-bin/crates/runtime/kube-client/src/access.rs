@@ -6,10 +6,8 @@ use anyhow::{Context, bail};
 use http::Uri;
 
 use super::kubeconfig;
-use alloy_component::http_client::{
-    Credentials, HttpClientOptions, Text, TlsOptions, checked_url, parse_url,
-};
 use alloy_config::{Body, Decode, decode_text};
+use alloy_http::{Credentials, HttpClientOptions, Text, TlsOptions, checked_url, parse_url};
 
 /// The folder in which a pod finds its service account: `token`, `ca.crt` and `namespace`.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

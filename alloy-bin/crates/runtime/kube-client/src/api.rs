@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::access::{Access, Found};
 use super::object::{Object, Selection};
 use super::store::Store;
-use alloy_component::http_client::{HttpClient, read};
+use alloy_http::{HttpClient, read};
 
 /// The timeout for the head of a response, and for a whole page of a list.
 const PATIENCE: Duration = Duration::from_secs(60);

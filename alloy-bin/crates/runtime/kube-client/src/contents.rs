@@ -9,8 +9,8 @@ use serde::Deserialize;
 
 use super::api::{Api, Problem};
 use super::object::null_is_empty;
-use alloy_component::http_client::escape;
 use alloy_config::Secret;
+use alloy_http::escape;
 
 /// The kind of an object with data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

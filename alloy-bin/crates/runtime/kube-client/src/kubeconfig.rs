@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use serde::Deserialize;
 
-use alloy_component::http_client::{Credentials, HttpClientOptions, Text, TlsOptions, parse_url};
 use alloy_config::{Secret, decode_text};
+use alloy_http::{Credentials, HttpClientOptions, Text, TlsOptions, parse_url};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]

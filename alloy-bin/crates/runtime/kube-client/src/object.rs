@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-use alloy_component::http_client::escape;
+use alloy_http::escape;
 
 /// A kind of object, with only the fields that are used. Objects that compare equal are
 /// interchangeable.

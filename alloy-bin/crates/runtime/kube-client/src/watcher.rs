@@ -214,10 +214,7 @@ impl<T: Object> Watcher<T> {
             None if self.selection.is_narrow() && !self.has_listed => path.push_str("resourceVersion=0"),
             None => path.push_str(&format!("limit={PAGE}")),
             Some(token) => {
-                path.push_str(&format!(
-                    "limit={PAGE}&continue={}",
-                    alloy_component::http_client::escape(token)
-                ));
+                path.push_str(&format!("limit={PAGE}&continue={}", alloy_http::escape(token)));
             }
         }
         let list: List<T> = self.api.get(&path).await?;

@@ -12,8 +12,8 @@ use http_body_util::BodyExt;
 
 use super::in_flight::{Budget, InFlight};
 use super::inflate::with_inflated;
-use alloy_component::http_client::HttpClient;
 use alloy_formats::{compress, decompress};
+use alloy_http::HttpClient;
 
 /// Fetches pages for all targets of a component.
 #[derive(Clone)]

@@ -21,10 +21,10 @@ use self::fallback::{Failures, Fallback};
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
-use alloy_component::http_client::HttpClient;
-use alloy_component::ownership::{Fact, Shard, Sharing, Turn};
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
+use alloy_http::HttpClient;
+use alloy_ownership::{Fact, Shard, Sharing, Turn};
 
 /// The targets of one component.
 pub struct Scraper {

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_component::relabel::{CacheLimit, Relabeler, Rules};
 use alloy_formats::telemetry::Labels;
+use alloy_relabel::{CacheLimit, Relabeler, Rules};
 
 /// The relabeling rules for the series of pages (`metric_relabel_configs`), with cached results.
 /// Two values are equal if their rules are equal.

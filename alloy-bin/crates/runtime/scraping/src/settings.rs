@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::fetch::Limits;
 use super::policy::Policy;
 use super::series_rules::SeriesRules;
-use alloy_component::http_client::HttpClientOptions;
 use alloy_formats::Protocol;
+use alloy_http::HttpClientOptions;
 
 /// The settings for scraping all targets of a component.
 #[derive(Debug, Clone, PartialEq)]

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use alloy_component::ownership::Keeper;
+use alloy_ownership::Keeper;
 
 /// The time in which a member hears the others again when its network is back. It tries to reach them every 2 s.
 const RECONNECT_PATIENCE: Duration = Duration::from_millis(2500);

@@ -6,7 +6,7 @@ use http::Uri;
 
 use super::target_labels::TargetLabels;
 use alloy_component::Target;
-use alloy_component::http_client::escape;
+use alloy_http::escape;
 
 /// A target that is ready to be scraped.
 #[derive(Debug, Clone)]

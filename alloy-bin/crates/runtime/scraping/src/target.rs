@@ -21,10 +21,10 @@ use super::shared_target::{Discard, SharedTarget};
 use super::slots::Slots;
 use super::spec::Spec;
 use super::staleness::{Changes, LastPage, Staleness};
-use alloy_component::ownership::Keeper;
 use alloy_component::{ConsumeError, Fanout};
 use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
+use alloy_ownership::Keeper;
 
 /// The longest time that a running scrape continues when its target has to stop. If the scrape is
 /// cut off, the next owner repeats it, so this time is short compared to the deadline of the

@@ -11,9 +11,7 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use super::routes::State;
-use alloy_component::ownership::{
-    Change, Explanation, Filter, Known, Newcomer, Owned, Peer, Plan, PlanError, Problem,
-};
+use alloy_ownership::{Change, Explanation, Filter, Known, Newcomer, Owned, Peer, Plan, PlanError, Problem};
 
 pub(super) fn routes() -> Router<Arc<State>> {
     Router::new()

@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::routes::State;
-use alloy_component::relabel::Rules;
 use alloy_component::{SharedTarget, Watcher};
+use alloy_relabel::Rules;
 
 /// Access to the running components.
 pub trait Components: Send + Sync {

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::routes::State;
 use super::targets::{self, Counts};
-use alloy_component::http_client::escape;
-use alloy_component::ownership::{Change, KeyFault, KeyFaultKind};
+use alloy_http::escape;
+use alloy_ownership::{Change, KeyFault, KeyFaultKind};
 
 /// The time after which a member that is down is no longer listed. On Kubernetes, a pod that is
 /// replaced may come back under another name.

@@ -18,9 +18,9 @@ use super::support::{Support, with_support};
 use super::tail::{self, Tail};
 #[cfg(feature = "ui")]
 use super::ui::{self, LagHistory};
-use alloy_component::http_client::{PageRequest, in_memory_maker};
-use alloy_component::ownership::Ownership;
 use alloy_formats::telemetry::{Collect, Page};
+use alloy_http::{PageRequest, in_memory_maker};
+use alloy_ownership::Ownership;
 
 /// A function that creates a page in the text format 0.0.4.
 type PageSource = dyn Fn() -> String + Send + Sync;

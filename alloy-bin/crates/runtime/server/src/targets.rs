@@ -1,7 +1,7 @@
 //! The scrape targets of the whole cluster with their states, for pages and problems.
 
 use super::routes::State;
-use alloy_component::ownership::{Fact, Known};
+use alloy_ownership::{Fact, Known};
 
 /// The state of a target. The order is that of the page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

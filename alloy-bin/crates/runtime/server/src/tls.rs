@@ -8,7 +8,7 @@ use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
 use super::settings::{ClientAuth, Pem, TlsBlock, Version};
-use alloy_component::http_client::{Authorities, CertificateNeeded, certificates, private_key};
+use alloy_http::{Authorities, CertificateNeeded, certificates, private_key};
 
 /// Returns the names of the cipher suites in the IANA registry, which Go uses, too.
 pub(super) fn cipher_suites() -> Vec<String> {

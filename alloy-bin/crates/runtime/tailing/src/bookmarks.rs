@@ -15,7 +15,7 @@ use twox_hash::XxHash64;
 
 use super::journal::path_hash;
 use super::{Fingerprint, Identity, Intent, Noted, Position};
-use alloy_component::storage;
+use alloy_system::storage;
 
 /// The name of the file in the component's folder.
 const FILE: &str = "bookmarks.json";

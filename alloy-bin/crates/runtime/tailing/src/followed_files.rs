@@ -17,9 +17,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Begin, Bookmark, Bookmarks, Boot, Event, Journal, LegacyPositions, Metrics, Pool, Position, Recovery,
 };
-use alloy_component::ownership::{Inherited, Keeper, Origin, Ownership, Sharing, Turn};
-use alloy_component::{Context, Fanout, Health, LogsReceiver, finished, join, now_ns, now_s};
+use alloy_component::{Context, Fanout, Health, LogsReceiver};
 use alloy_formats::telemetry::{Collect, LogBatch, Page};
+use alloy_ownership::{Inherited, Keeper, Origin, Ownership, Sharing, Turn};
+use alloy_system::{finished, join, now_ns, now_s};
 
 mod arguments;
 mod relabelled;

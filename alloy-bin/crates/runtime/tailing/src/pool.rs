@@ -24,8 +24,9 @@ use super::room::Room;
 use super::tail::{Begin, CLOSE_AFTER, Reading, Tail};
 use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
-use alloy_component::{Fanout, finished, join};
+use alloy_component::Fanout;
 use alloy_formats::telemetry::{Labels, LogBatch};
+use alloy_system::{finished, join};
 use sweep::Looks;
 
 mod known;

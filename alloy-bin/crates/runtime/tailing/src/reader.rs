@@ -19,9 +19,9 @@ use super::tail::{Step, Tail};
 use super::{Journal, Metrics, Noted};
 use alloy_component::Fanout;
 use alloy_component::files::path_to_text;
-use alloy_component::now_ns;
-use alloy_component::ownership::Keeper;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
+use alloy_ownership::Keeper;
+use alloy_system::now_ns;
 
 /// The number of blocks that a reader delivers before it makes room for other files.
 const BLOCKS_PER_TURN: usize = 16;

@@ -3,7 +3,7 @@
 use alloy_config::syntax::{Sources, Span, parse};
 use alloy_config::{Decode, Scope, decode_statements};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{otlp_from_json, print_otlp};
+use alloy_otlp_core::{otlp_from_json, print_otlp};
 
 /// Decodes the text of a block's body. The error is what the user would see.
 pub fn decode<T: Decode>(text: &str) -> Result<T, String> {

@@ -6,7 +6,7 @@ use regex::Regex;
 
 use crate::policy::any;
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::{AnyValue, Scalar};
+use alloy_otlp_core::{AnyValue, Scalar};
 
 /// Looks for an attribute with one of the wanted values.
 #[derive(Debug, Clone)]

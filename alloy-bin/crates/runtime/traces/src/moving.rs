@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 use crate::TraceId;
 use crate::kept::Kept;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::check_otlp;
+use alloy_otlp_core::check_otlp;
 
 /// The size of an entry without its spans.
 const HEAD_BYTES: usize = 25;

@@ -7,7 +7,7 @@ use crate::TraceId;
 use crate::attribute::Attribute;
 use crate::limit::{Composite, Limit};
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::{OtlpItem, for_each_otlp_item};
+use alloy_otlp_core::{OtlpItem, for_each_otlp_item};
 use alloy_ottl::{Conditions, Fault, Report, holds};
 
 /// A policy with its name in metrics.

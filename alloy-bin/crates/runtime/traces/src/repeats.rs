@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use alloy_formats::telemetry::{OtlpBatch, random};
-use alloy_otlp::{group_otlp, hash_otlp_spans};
+use alloy_otlp_core::{group_otlp, hash_otlp_spans};
 
 /// The number of spans in a generation. They fit into a table of 2^19 places with 9 bytes each, so both generations
 /// take 9 MiB. At 10,000 spans a second, a span is remembered for 40 s at least.
@@ -146,7 +146,7 @@ impl Hasher for Folded {
 mod tests {
     use super::*;
     use alloy_formats::telemetry::Signal;
-    use alloy_otlp::otlp_from_json;
+    use alloy_otlp_core::otlp_from_json;
 
     fn spans(ids: &[u64]) -> OtlpBatch {
         let spans: Vec<String> = ids.iter().map(|id| format!(r#"{{"spanId":"{id:016x}"}}"#)).collect();

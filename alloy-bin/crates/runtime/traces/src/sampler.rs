@@ -16,7 +16,7 @@ use crate::recent::RecentIds;
 use crate::repeats::without_duplicates;
 use crate::{TraceId, kept};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::group_otlp;
+use alloy_otlp_core::group_otlp;
 use alloy_ottl::Report;
 
 /// The memory of a trace beside its spans, in bytes: entries in two maps, and a list.

@@ -17,12 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::repeats::Repeats;
 use crate::{Moving, TraceId, WasOwner};
-use alloy_component::ownership::{
-    Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered,
-};
 use alloy_component::{ConsumeError, Consumer, Context, OtelConsumer};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
-use alloy_otlp::{check_otlp, group_otlp, otlp_part};
+use alloy_otlp_core::{check_otlp, group_otlp, otlp_part};
+use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered};
 
 /// The size above which the spans for a member are sent in several requests.
 const REQUEST_BYTES: usize = 4 << 20;

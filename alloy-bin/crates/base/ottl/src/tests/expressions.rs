@@ -3,7 +3,7 @@
 use super::{execute, message, span};
 use crate::Context;
 use alloy_formats::telemetry::Signal;
-use alloy_otlp::print_otlp;
+use alloy_otlp_core::print_otlp;
 
 /// Stores the value of an expression as JSON, and compares it. An error is `error: ...`.
 fn check(expression: &str, expected: &str) {

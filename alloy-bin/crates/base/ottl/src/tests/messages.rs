@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{execute, message, span, texts, without};
 use crate::{Context, ErrorMode, Statements, transform};
 use alloy_formats::telemetry::Signal;
-use alloy_otlp::{check_otlp, join_otlp, otlp_from_json, print_otlp};
+use alloy_otlp_core::{check_otlp, join_otlp, otlp_from_json, print_otlp};
 
 #[test]
 fn a_message_without_a_change_is_the_same_bytes() {

@@ -8,9 +8,9 @@ use async_trait::async_trait;
 
 use self::targets::{Container, Network, Shape, targets};
 use alloy_component::Target;
-use alloy_component::http_client::{HttpClientOptions, escape};
 use alloy_config::{Body, Decode};
 use alloy_docker_client::{Access, Engine, Problem};
+use alloy_http::{HttpClientOptions, escape};
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 mod targets;

@@ -14,14 +14,14 @@ use tokio_util::sync::CancellationToken;
 use self::containers::{Container, Streams, containers};
 use self::follow::Follower;
 use self::position::Position;
-use alloy_component::http_client::HttpClientOptions;
-use alloy_component::ownership::Sharing;
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
-use alloy_component::relabel::Rules;
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
 use alloy_docker_client::{Access, Engine};
 use alloy_formats::telemetry::{LogBatch, Page};
+use alloy_http::HttpClientOptions;
+use alloy_ownership::Sharing;
+use alloy_relabel::Rules;
 
 mod batches;
 mod containers;

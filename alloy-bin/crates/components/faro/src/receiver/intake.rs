@@ -18,13 +18,14 @@ use super::arguments::{Arguments, Output, Server};
 use super::map_files::MapFiles;
 use super::payload::{Form, Payload};
 use super::rate_limit::RateLimit;
-use alloy_component::{Fanout, UniqueTimes};
+use alloy_component::Fanout;
 use alloy_config::Secret;
 use alloy_formats::telemetry::{LogBatch, LogStream, OtlpBatch, Page, metrics, write_metrics};
 use alloy_formats::{Compression, mended_json};
 use alloy_server::{
     Cors, HttpBlock, Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route,
 };
+use alloy_system::UniqueTimes;
 
 /// The longest time for receiving a body.
 const READ: Duration = Duration::from_secs(30);

@@ -10,7 +10,7 @@ use super::fields::{Line, LineFormat};
 use super::map_files::MapFiles;
 use super::signal::{Kind, Object, shared_fields, text};
 use alloy_formats::telemetry::{Labels, LogEntry, LogStream, OtlpBatch, Signal};
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 use alloy_server::Refusal;
 
 /// How lines are written.

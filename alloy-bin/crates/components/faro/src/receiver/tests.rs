@@ -16,7 +16,7 @@ use super::arguments::{Arguments, Output};
 use super::*;
 use alloy_component::{Component, ConsumeError, Consumer, Health};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch};
-use alloy_otlp::print_otlp;
+use alloy_otlp_core::print_otlp;
 use alloy_server::Listener;
 use alloy_testing::otlp::decode;
 

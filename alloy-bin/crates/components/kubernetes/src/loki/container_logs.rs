@@ -17,12 +17,13 @@ use self::silence::Silence;
 use self::targets::{Container, containers};
 use super::reach::reach;
 use alloy_component::Target;
-use alloy_component::ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
-use alloy_component::{Context, Fanout, LogsReceiver, finished};
+use alloy_component::{Context, Fanout, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Labels, LogBatch, Page};
 use alloy_kube_client::{Access, Api};
+use alloy_ownership::{Inherited, LogShard, OwnPositions, Shard, Sharing, Turn};
+use alloy_system::finished;
 
 mod follow;
 mod position;

@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 
 use self::lines::Shape;
 use super::reach::reach;
-use alloy_component::ownership::{Shard, Sharing, Turn};
 use alloy_component::readers::{Event, Names, Reader, ReaderMetrics, Readers};
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{Access, Api, Change, Selection, Watcher};
+use alloy_ownership::{Shard, Sharing, Turn};
 
 mod lines;
 

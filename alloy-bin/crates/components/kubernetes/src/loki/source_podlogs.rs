@@ -13,13 +13,13 @@ use tokio_util::sync::CancellationToken;
 use self::podlogs::{PodLogs, Selected, targets};
 use super::container_logs::{self, ContainerLogs};
 use crate::prometheus::operator::LabelSelector;
-use alloy_component::ownership::Sharing;
 use alloy_component::{Component, Context, ExportType, Health, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Page, write_metrics};
 use alloy_kube_client::{
     Access, Api, Attach, Namespace, Namespaces, Role, Selection, Selector, Sources, Store, Wanted,
 };
+use alloy_ownership::Sharing;
 
 mod podlogs;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use async_trait::async_trait;
 
-use alloy_component::{ExportType, Source, positive};
-use alloy_config::{Body, Decode, Value};
+use alloy_component::{ExportType, Source};
+use alloy_config::{Body, Decode, Value, positive};
 use alloy_kube_client::{Access, Api, Contents, DataKind};
 
 /// A kind of object. Each kind has its own component.

@@ -8,11 +8,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::*;
-use alloy_component::relabel::Rules;
 use alloy_component::{ConsumeError, Consumer, Health, LogsReceiver};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::LogBatch;
+use alloy_relabel::Rules;
 
 fn decode<T: Decode>(text: &str) -> Result<T, String> {
     let mut sources = Sources::default();

@@ -9,8 +9,8 @@ use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
 
 use alloy_component::files::FolderNotices;
-use alloy_component::{ExportType, Source, export, positive, text_value};
-use alloy_config::{Body, ConversionError, Decode, Value, decode_text};
+use alloy_component::{ExportType, Source, export, text_value};
+use alloy_config::{Body, ConversionError, Decode, Value, decode_text, positive};
 use alloy_formats::telemetry::{Page, write_metrics};
 
 /// The maximum size of a file in bytes.

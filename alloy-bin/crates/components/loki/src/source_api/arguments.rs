@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::shape::Shape;
 use alloy_component::LogsReceiver;
-use alloy_component::relabel::Rules;
 use alloy_config::{Body, ByteSize, Decode};
+use alloy_relabel::Rules;
 use alloy_server::{HttpBlock, Listen, PortBlock};
 
 /// The arguments of the block.

@@ -12,9 +12,10 @@ use axum::routing::get;
 use super::arguments::Arguments;
 use super::body::Form;
 use super::shape::{Shape, Shaped};
-use alloy_component::{Fanout, UniqueTimes};
+use alloy_component::Fanout;
 use alloy_formats::telemetry::{LogBatch, metrics};
 use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route};
+use alloy_system::UniqueTimes;
 
 /// The limit for the total size of all bodies that are being decompressed, as a multiple of the
 /// largest allowed body.

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_formats::PushedStream;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, TENANT_LABEL};
+use alloy_relabel::{LabelSet, Rules};
 
 /// The changes to the streams.
 #[derive(Debug, Clone, PartialEq)]

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::entries::{self, Entry};
 use super::{Entries, Selection};
-use alloy_component::open_files;
+use alloy_system::open_files;
 
 /// The maximum number of entries in a batch, and their maximum size. Entries that arrive together
 /// are one batch.

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use alloy_component::storage;
+use alloy_system::storage;
 
 const FILE: &str = "cursor";
 

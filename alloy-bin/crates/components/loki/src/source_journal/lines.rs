@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::entries::Entry;
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_relabel::{LabelSet, Rules};
 
 /// The conversion of entries to lines.
 #[derive(Debug, Clone, PartialEq)]

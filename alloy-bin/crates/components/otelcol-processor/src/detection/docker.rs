@@ -8,7 +8,7 @@ use super::{Detected, Wanted};
 use alloy_config::{Body, Decode};
 use alloy_docker_client::{Access, Engine};
 use alloy_http::HttpClientOptions;
-use alloy_otlp::AnyValue;
+use alloy_otlp_core::AnyValue;
 
 /// The socket of the daemon, unless `DOCKER_HOST` has another address.
 const SOCKET: &str = "/var/run/docker.sock";

@@ -4,7 +4,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::Detected;
-use alloy_otlp::AnyValue;
+use alloy_otlp_core::AnyValue;
 
 /// The variables with the attributes. The second is an old name of the first.
 const VARIABLES: [&str; 2] = ["OTEL_RESOURCE_ATTRIBUTES", "OTEL_RESOURCE"];

@@ -6,7 +6,7 @@ use super::{Detected, Wanted};
 use crate::kubernetes_access::kubernetes_access;
 use alloy_config::{Body, Decode};
 use alloy_kube_client::{Access, Api, Meta};
-use alloy_otlp::AnyValue;
+use alloy_otlp_core::AnyValue;
 
 /// The arguments of the detector.
 #[derive(Debug, Clone, PartialEq)]
@@ -54,7 +54,7 @@ impl KubernetesNode {
         let name = self.node()?;
         let api = Api::shared(&self.access).map_err(|error| format!("{error:#}"))?;
         let node: Node = api
-            .get(&format!("/api/v1/nodes/{}", alloy_component::http_client::escape(&name)))
+            .get(&format!("/api/v1/nodes/{}", alloy_http::escape(&name)))
             .await
             .map_err(|problem| format!("the node {name:?}: {problem}"))?;
         let mut detected = Detected::with_schema();

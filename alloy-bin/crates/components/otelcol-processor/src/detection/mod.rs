@@ -20,7 +20,7 @@ mod system;
 use std::time::Duration;
 
 use alloy_config::{Body, Decode};
-use alloy_otlp::{AnyValue, OtlpResource};
+use alloy_otlp_core::{AnyValue, OtlpResource};
 
 pub(crate) use self::docker::Docker;
 pub(crate) use self::environment::environment;

@@ -8,7 +8,7 @@ use nix::net::if_::InterfaceFlags;
 use super::names::{Source, machine_name};
 use super::{Detected, Wanted};
 use alloy_config::{Body, Decode};
-use alloy_otlp::{AnyValue, Scalar};
+use alloy_otlp_core::{AnyValue, Scalar};
 
 /// The arguments of the detector.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,7 +1,7 @@
 //! Tests of processed messages and of errors, as senders and consumers see them.
 
 use super::*;
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 use alloy_ottl::{Conditions, Statements, filter, transform};
 
 struct Transform(Vec<Statements>);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_kube_client::Selection;
-use alloy_otlp::{AnyValue, Attributes, Scalar};
+use alloy_otlp_core::{AnyValue, Attributes, Scalar};
 
 /// The pods that are watched.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -1,7 +1,7 @@
 //! The attributes of a container, for resources that belong to one.
 
 use alloy_kube_client::{ContainerStatus, Pod};
-use alloy_otlp::{AnyValue, Attributes, Scalar};
+use alloy_otlp_core::{AnyValue, Attributes, Scalar};
 
 use super::rules::Rules;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use alloy_kube_client::Pod;
-use alloy_otlp::{AnyValue, Attributes};
+use alloy_otlp_core::{AnyValue, Attributes};
 
 use super::arguments::{Association, Source};
 use super::attributes::pod_attributes;

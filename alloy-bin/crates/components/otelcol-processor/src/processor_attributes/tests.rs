@@ -97,7 +97,7 @@ fn include_and_exclude_select_spans() {
         let Only(processor) = decode(&text).unwrap_or_else(|error| panic!("{error}"));
         let after = processor.process(&message(Signal::Traces, spans));
         let mut seen = Vec::new();
-        alloy_otlp::for_each_otlp_item(&after, |item| seen.push(item.attributes.get("m").is_some()));
+        alloy_otlp_core::for_each_otlp_item(&after, |item| seen.push(item.attributes.get("m").is_some()));
         assert_eq!(seen, marked, "{blocks}");
     };
     check("", [true, true, true]);
@@ -142,7 +142,7 @@ fn logs_and_metrics_have_their_own_properties() {
         let All(processor) = decode(&text.replace("; ", "\n")).unwrap_or_else(|error| panic!("{error}"));
         let after = processor.process(&message(signal, json));
         let mut seen = Vec::new();
-        alloy_otlp::for_each_otlp_item(&after, |item| seen.push(item.attributes.get("m").is_some()));
+        alloy_otlp_core::for_each_otlp_item(&after, |item| seen.push(item.attributes.get("m").is_some()));
         assert_eq!(seen, marked, "{include}");
     };
     let logs = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::*;
 use alloy_formats::telemetry::{Dropped, Histogram, Signal};
-use alloy_otlp::{check_otlp, otlp_from_json};
+use alloy_otlp_core::{check_otlp, otlp_from_json};
 
 #[derive(Default)]
 struct Script {

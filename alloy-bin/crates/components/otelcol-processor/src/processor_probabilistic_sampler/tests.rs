@@ -28,7 +28,7 @@ fn sampled(
     let after =
         sampler.process(&span(&format!(r#""traceId":"{id}","traceState":"{state}","attributes":{own}"#)));
     let mut seen = None;
-    alloy_otlp::for_each_otlp_item(&after, |item| seen = Some(item.trace_state().to_owned()));
+    alloy_otlp_core::for_each_otlp_item(&after, |item| seen = Some(item.trace_state().to_owned()));
     seen
 }
 
@@ -98,7 +98,7 @@ fn log_records_are_sampled_by_trace_id_or_attribute() {
     };
     let after = check(&[("id", "\"7\"")], 1);
     let mut names = Vec::new();
-    alloy_otlp::for_each_otlp_item(&after, |item| {
+    alloy_otlp_core::for_each_otlp_item(&after, |item| {
         names.extend(item.attributes.iter().map(|(name, _)| name.to_owned()));
     });
     assert_eq!(names, ["id", RANDOMNESS, THRESHOLD]);

@@ -7,7 +7,7 @@ use http::Uri;
 use alloy_config::{ConversionError, FromValue, Value};
 use alloy_delivery::Backends;
 use alloy_formats::telemetry::{OtlpBatch, Signal, random};
-use alloy_otlp::group_otlp;
+use alloy_otlp_core::group_otlp;
 
 /// The number of slots. Each slot has its own requests, at most five in a second while they are small. With 10 endpoints,
 /// each of them has 6 or 7 slots.

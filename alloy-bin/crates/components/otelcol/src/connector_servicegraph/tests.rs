@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::test_tools::{decode, message};
-use alloy_otlp::print_otlp;
+use alloy_otlp_core::print_otlp;
 
 fn graph(text: &str) -> Graph {
     let arguments: Arguments = decode(&format!("{text}\noutput {{ }}").replace("; ", "\n"))

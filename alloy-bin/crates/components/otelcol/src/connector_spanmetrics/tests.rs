@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::test_tools::{decode, message};
-use alloy_otlp::print_otlp;
+use alloy_otlp_core::print_otlp;
 
 const SPANS: &str = r#"{"resourceSpans":[
   {"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"shop"}},{"key":"region","value":{"stringValue":"eu"}}]},"scopeSpans":[{"spans":[

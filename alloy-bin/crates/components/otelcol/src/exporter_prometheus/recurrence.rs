@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use alloy_formats::telemetry::{SampleBatch, SeriesId};
-use alloy_otlp::{PrometheusOptions, Resource, ResourcePoints, Translated};
+use alloy_otlp_core::{PrometheusOptions, Resource, ResourcePoints, Translated};
 
 /// The time after which a message is translated whole again, because receivers forget the metadata of its families.
 const WHOLE_AFTER: Duration = Duration::from_secs(600);
@@ -104,7 +104,7 @@ fn are_same(samples: &SampleBatch, points: &[(i64, f64)]) -> bool {
 #[cfg(test)]
 mod tests {
     use alloy_formats::telemetry::Signal;
-    use alloy_otlp::{Deltas, otlp_from_json};
+    use alloy_otlp_core::{Deltas, otlp_from_json};
     use bytes::Bytes;
 
     use super::*;

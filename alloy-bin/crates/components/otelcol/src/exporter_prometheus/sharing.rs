@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::writers::{Ability, Status, Writers};
 use super::{Bridge, Share};
-use alloy_component::ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 use alloy_component::{ConsumeError, Consumer};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_otlp::{check_otlp, group_otlp_metrics};
+use alloy_otlp_core::{check_otlp, group_otlp_metrics};
+use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 
 /// The first version of the cluster's protocol in which members share resources.
 const SINCE_VERSION: u8 = 3;

@@ -1,7 +1,7 @@
 //! Tests of the answers to senders, and of repeated messages, which must count only once.
 
 use super::*;
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 
 mod members;
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 
-use alloy_otlp::Writer;
+use alloy_otlp_core::Writer;
 
 /// The time after a change in which members may disagree about the owners.
 const SETTLING: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use serde_json::{Map, Value as Json};
 use super::details::severity_name;
 use super::entry::Entry;
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::{AnyValue, FullRecord, NewAttributes, RecordGroup, Scalar, new_otlp_records};
+use alloy_otlp_core::{AnyValue, FullRecord, NewAttributes, RecordGroup, Scalar, new_otlp_records};
 
 /// The deepest nesting that every receiver accepts; what is deeper becomes a JSON text.
 const DEPTH_MAX: usize = 16;

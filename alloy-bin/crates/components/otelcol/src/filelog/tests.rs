@@ -9,7 +9,7 @@ use super::*;
 use crate::test_tools::decode;
 use alloy_component::{Consumer, Unfinished};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
-use alloy_otlp::otlp_to_json;
+use alloy_otlp_core::otlp_to_json;
 
 /// Writes a value in the configuration language.
 fn written(value: &Json) -> String {

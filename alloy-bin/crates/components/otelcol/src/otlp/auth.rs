@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use subtle::ConstantTimeEq;
 
-use alloy_component::http_client::Credentials;
 use alloy_config::{Capsule, CapsuleType, Value};
+use alloy_http::Credentials;
 
 /// Headers that contain secrets.
 #[derive(Debug, PartialEq)]

@@ -7,11 +7,11 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
-use alloy_component::http_client::{HttpClientOptions, TlsOptions, parse_url};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
 use alloy_delivery::WalBlock;
 use alloy_formats::telemetry::Signal;
-use alloy_otlp::Packing;
+use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
+use alloy_otlp_core::Packing;
 
 /// The arguments outside the block `client`.
 #[derive(Debug, Clone, PartialEq)]

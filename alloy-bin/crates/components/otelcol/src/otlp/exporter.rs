@@ -15,7 +15,7 @@ use alloy_delivery::{
     Retry, Sink,
 };
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
-use alloy_otlp::{Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed};
+use alloy_otlp_core::{Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed};
 
 /// Largest size of an uncompressed request. By default, receivers accept 4 MiB over gRPC.
 const REQUEST_BYTES: usize = 3 << 20;

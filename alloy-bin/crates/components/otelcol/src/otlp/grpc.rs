@@ -18,7 +18,8 @@ use super::reply::Reply;
 use super::settings::{GrpcProtocol, GrpcSettings};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{export_response, jaeger_protobuf_to_otlp, status};
+use alloy_otlp::jaeger_protobuf_to_otlp;
+use alloy_otlp_core::{export_response, status};
 
 /// The supported compressions, as listed in `grpc-accept-encoding`.
 const ENCODINGS: &str = "identity,gzip,zstd,deflate,snappy";

@@ -16,7 +16,7 @@ use super::settings::{HttpProtocol, HttpSettings, Keepalive};
 use super::{jaeger, zipkin};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{export_response, status};
+use alloy_otlp_core::{export_response, status};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";

@@ -15,7 +15,7 @@ use super::Output;
 use alloy_component::ConsumeError;
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_formats::{Compression, UnpackError, unpack};
-use alloy_otlp::{check_otlp, otlp_from_json};
+use alloy_otlp_core::{check_otlp, otlp_from_json};
 use alloy_server::{BodyError, Reservation, Room};
 
 /// Memory limit for all requests of a receiver, in bytes. It includes the data as received and

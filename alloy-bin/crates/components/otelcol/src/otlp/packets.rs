@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::ingest::Ingest;
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_go_compat::address::wildcard_addresses;
-use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp, join_otlp};
+use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
+use alloy_otlp_core::join_otlp;
 use alloy_server::datagrams;
 
 /// The time that the consumers have for packets.

@@ -21,7 +21,7 @@ use alloy_component::{ConsumeError, Consumer, OtelConsumer};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Scope, decode_block};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{print_otlp, rejected_by_response, retry_delay};
+use alloy_otlp_core::{print_otlp, rejected_by_response, retry_delay};
 
 const LOGS: &str = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"one"}},{"body":{"stringValue":"two"}}]}]}]}"#;
 /// The message `LOGS` in protobuf.
@@ -228,7 +228,7 @@ async fn what_cannot_be_taken_is_refused_with_its_code() {
             .unwrap(),
         false,
     );
-    assert_eq!(answer.await.body, alloy_otlp::status(5, "404 page not found", None));
+    assert_eq!(answer.await.body, alloy_otlp_core::status(5, "404 page not found", None));
 
     let check = async |headers: &[(&str, &str)], flag: u8, message: &[u8], code: &str| {
         let answer = call(&receiver, headers, flag, message).await;

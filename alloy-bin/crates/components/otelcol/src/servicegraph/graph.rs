@@ -9,7 +9,7 @@ use crate::summaries::Instance;
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
-use alloy_otlp::{
+use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
     new_otlp_metrics,
 };

@@ -3,7 +3,7 @@
 use regex::Regex;
 
 use alloy_config::{Body, Decode};
-use alloy_otlp::{AnyValue, Attributes};
+use alloy_otlp_core::{AnyValue, Attributes};
 use alloy_ottl::compile_glob;
 
 /// The attributes that metrics always have.

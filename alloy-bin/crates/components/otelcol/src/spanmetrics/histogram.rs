@@ -1,7 +1,7 @@
 //! Durations in buckets: with explicit bounds, or of exponential width.
 
 use super::arguments::Buckets;
-use alloy_otlp::{ExponentialValue, MetricKind, NewValue};
+use alloy_otlp_core::{ExponentialValue, MetricKind, NewValue};
 
 /// The finest resolution of an exponential histogram, with which every one begins.
 const SCALE_MAX: i32 = 20;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::histogram::Histogram;
-use alloy_otlp::{AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar};
+use alloy_otlp_core::{AnyValue, ExponentialValue, NewExemplar, NewPoint, NewValue, Scalar};
 
 /// The attribute of the series that takes the spans for which there is no room.
 pub(super) const OVERFLOW: &str = "otel.metric.overflow";

@@ -11,7 +11,7 @@ use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
 use crate::summaries::Instance;
 use alloy_formats::telemetry::{OtlpBatch, random};
-use alloy_otlp::{
+use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, for_each_otlp_item,
     new_otlp_metrics,
 };

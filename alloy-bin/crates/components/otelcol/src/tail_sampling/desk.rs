@@ -15,11 +15,11 @@ use super::metrics::collect;
 use super::{Settings, records};
 use crate::otlp::Output;
 use crate::ottl::Complaints;
-use alloy_component::ownership::Sharing;
 use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
+use alloy_ownership::Sharing;
 use alloy_traces::{Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
 
 /// The interval at which deadlines are checked.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use alloy_delivery::{Found, Journal, Piece};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::{check_otlp, otlp_part};
+use alloy_otlp_core::{check_otlp, otlp_part};
 use alloy_traces::{Entry, MARK_BYTES, Record, State, TailSampler, marks_of};
 
 const SPANS: u64 = 1;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::policies;
-use alloy_component::ownership::Sharing;
 use alloy_config::{Body, ByteSize, Decode};
+use alloy_ownership::Sharing;
 use alloy_traces::{Limits, Policy};
 
 /// The smallest limit for all traces. By default, a message has up to 20 MiB.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
-use alloy_component::http_client::addresses;
+use alloy_http::addresses;
 use anyhow::{Context, bail};
 
 use super::metrics::{Gauge, ProbeMetrics};

@@ -1,7 +1,7 @@
 //! The options of Prometheus' HTTP client in a module: credentials, TLS and the proxy.
 
-use alloy_component::http_client::{ClientParts, HttpClientOptions};
 use alloy_config::decode_foreign;
+use alloy_http::{ClientParts, HttpClientOptions};
 use serde_json::{Map, Value as Json};
 use serde_saphyr::Spanned;
 

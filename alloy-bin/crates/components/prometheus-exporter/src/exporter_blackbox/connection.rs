@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
-use alloy_component::http_client::ClientParts;
+use alloy_http::ClientParts;
 use anyhow::Context;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;

@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::time::Instant;
 
-use alloy_component::http_client::ClientParts;
 use alloy_go_compat::address::host_and_port;
+use alloy_http::ClientParts;
 use anyhow::{Context, anyhow, ensure};
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query};
 use hickory_resolver::proto::rr::{DNSClass, Name, RData, Record, RecordType};

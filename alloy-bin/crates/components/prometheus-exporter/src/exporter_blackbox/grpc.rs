@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use alloy_component::http_client::ClientParts;
+use alloy_http::ClientParts;
 use alloy_http::grpc::{call, request};
 use anyhow::{Context, ensure};
 use prost::Message;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use alloy_component::http_client::ClientParts;
+use alloy_http::ClientParts;
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Version, header};

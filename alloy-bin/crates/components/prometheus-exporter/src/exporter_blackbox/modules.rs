@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_component::http_client::ClientParts;
 use alloy_config::parse_duration;
 use alloy_go_compat::regex::go_regex;
+use alloy_http::ClientParts;
 use http::{HeaderName, HeaderValue, Method};
 use regex::Regex;
 use serde::de::Error as _;

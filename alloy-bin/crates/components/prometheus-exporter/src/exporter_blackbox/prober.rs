@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use alloy_component::http_client::PageRequest;
+use alloy_http::PageRequest;
 use anyhow::{anyhow, bail};
 use http::{HeaderMap, StatusCode};
 use url::form_urlencoded;

@@ -1,8 +1,8 @@
 //! The prober `tcp`: connects, and can hold a dialogue of lines.
 
-use alloy_component::http_client::ClientParts;
 use alloy_go_compat::address::host_and_port;
 use alloy_go_compat::regex::expand;
+use alloy_http::ClientParts;
 use anyhow::{Context, bail};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use alloy_component::http_client::PageRequest;
 use alloy_formats::telemetry::Page;
+use alloy_http::PageRequest;
 use anyhow::anyhow;
 use tokio::time::{Instant, timeout_at};
 

@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use alloy_component::Target;
-use alloy_component::http_client::{AwsOptions, HttpClient, HttpClientOptions, escape, parse_url, read};
 use alloy_config::{Body, Decode};
+use alloy_http::{AwsOptions, HttpClient, HttpClientOptions, escape, parse_url, read};
 use alloy_scraping::discovery::KeptClient;
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
 use instances::{Answer, Zones, error_text};

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use alloy_component::{SharedTarget, Target, positive};
-use alloy_config::{Body, Decode};
+use alloy_component::{SharedTarget, Target};
+use alloy_config::{Body, Decode, positive};
 use alloy_scraping::discovery::{Discover, Looked, Outcome};
 
 /// The folder with the processes.

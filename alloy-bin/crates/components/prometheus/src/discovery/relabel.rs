@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::Target;
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_component::{Component, Context, ExportType, Exports, MadeOf, SharedTarget, export};
 use alloy_config::{Body, Capsule, Decode, Value};
+use alloy_relabel::{LabelSet, Rules};
 
 /// The arguments of the block.
 pub struct Arguments {

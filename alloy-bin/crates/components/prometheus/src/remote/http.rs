@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use alloy_component::http_client::{HttpClient, PolledUrl};
 use alloy_component::{ExportType, Source, export, text_value};
 use alloy_config::{Body, Decode, Value};
+use alloy_http::{HttpClient, PolledUrl};
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_component::http_client::AwsOptions;
-use alloy_component::relabel::Rules;
 use alloy_config::{Body, Decode};
 use alloy_delivery::{self, EndpointBlock, WalBlock};
 use alloy_formats::Sends;
+use alloy_http::AwsOptions;
+use alloy_relabel::Rules;
 
 /// The arguments of the block.
 #[derive(Debug, Clone, PartialEq)]

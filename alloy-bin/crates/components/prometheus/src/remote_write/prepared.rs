@@ -8,9 +8,8 @@ use bytes::Bytes;
 
 use super::arguments::Message;
 use super::order::Order;
-use alloy_component::Lanes;
 use alloy_delivery::{Piece, Series};
-use alloy_formats::telemetry::SeriesId;
+use alloy_formats::telemetry::{Lanes, SeriesId};
 use alloy_formats::{PreparedRequest, SimilarRequests, pack_points};
 
 /// Maximum size of all prepared records of an endpoint. The series of further ones are encoded each time. A series takes

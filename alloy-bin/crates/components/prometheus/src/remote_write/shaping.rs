@@ -10,10 +10,10 @@ use super::arguments::{EndpointArguments, Message};
 use super::order::Order;
 use super::prepared::{Lane, LastRecords, Record};
 use super::series::Hashes;
-use alloy_component::relabel::{CacheLimit, Relabeler};
 use alloy_delivery::{Piece, Series};
 use alloy_formats::telemetry::{Labels, Sample, SampleBatch};
 use alloy_formats::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, pack_points, split};
+use alloy_relabel::{CacheLimit, Relabeler};
 
 /// The time that relabeled series are cached if they end without a staleness marker. A series that
 /// comes back later is relabeled again.

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use alloy_component::Lanes;
-use alloy_formats::telemetry::{Collect, Page, SampleBatch, metrics, write_metrics};
+use alloy_formats::telemetry::{Collect, Lanes, Page, SampleBatch, metrics, write_metrics};
 
 metrics! {
     /// The samples since the start, and the size of the last batch of each target.

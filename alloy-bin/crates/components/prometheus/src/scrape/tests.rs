@@ -12,11 +12,11 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use alloy_component::Target;
-use alloy_component::ownership::{self, ClusterFlags, Ownership};
 use alloy_component::{ConsumeError, Consumer, Exports, MetricsReceiver, Registration, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect as _, STALE_NAN, SampleBatch};
 use alloy_graph::{Checked, Graph, Host};
+use alloy_ownership::{self as ownership, ClusterFlags, Ownership};
 use alloy_server::Components as _;
 use alloy_testing::{Behaviour, Targets};
 

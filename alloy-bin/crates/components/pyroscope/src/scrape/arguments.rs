@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alloy_component::http_client::HttpClientOptions;
 use alloy_component::{ProfilesReceiver, SharedTarget};
 use alloy_config::{Body, Decode, format_duration};
+use alloy_http::HttpClientOptions;
 use alloy_scraping::scraper::Clustering;
 
 /// The arguments of the block.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use http::Request;
 
 use super::job::Job;
-use alloy_component::http_client::{HttpClient, read};
 use alloy_formats::wire::Fields;
+use alloy_http::{HttpClient, read};
 
 /// The maximum size of a profile as it is sent. Profiles of large programs have some megabytes.
 const BYTES_MAX: usize = 64 << 20;

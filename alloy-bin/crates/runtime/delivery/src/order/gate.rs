@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use alloy_wal::Position;
 
-use alloy_component::ownership::{Backlog, Destination};
+use alloy_ownership::{Backlog, Destination};
 
 /// The held records of one log.
 pub(crate) struct Gate(Mutex<State>);

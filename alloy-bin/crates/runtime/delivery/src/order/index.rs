@@ -7,8 +7,8 @@ use alloy_wal::{Item, Position};
 
 use crate::record;
 use crate::sender::Sender;
-use alloy_component::ownership::Backlog;
 use alloy_formats::telemetry::is_shared_lane;
+use alloy_ownership::Backlog;
 
 /// The most lanes in an index, as in a [`Backlog`]. A lane takes about 250 bytes.
 const LANES_MAX: usize = 500_000;

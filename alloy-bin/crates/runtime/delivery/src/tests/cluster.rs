@@ -1,8 +1,8 @@
 //! Tests of outboxes on members of a cluster, which send to one endpoint.
 
 use super::*;
-use alloy_component::ownership::{self, ClusterFlags, Joined};
 use alloy_formats::telemetry::shared_lane;
+use alloy_ownership::{self as ownership, ClusterFlags, Joined};
 
 /// An outbox on a member of a cluster.
 struct Member {

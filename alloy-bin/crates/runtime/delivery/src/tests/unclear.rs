@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use alloy_formats::telemetry::Signal;
-use alloy_otlp::{Packing, join_packed, packed_plain_bytes, split_packed};
+use alloy_otlp_core::{Packing, join_packed, packed_plain_bytes, split_packed};
 use alloy_testing::server::{Body, Handler, HangUp, Server, answer};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;

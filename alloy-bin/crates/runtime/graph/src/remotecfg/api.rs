@@ -8,11 +8,11 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 
-use alloy_component::http_client::{HttpClient, parse_url, read};
 use alloy_formats::proto::map_entry;
 use alloy_formats::protobuf::tag::{delimited, varint};
 use alloy_formats::wire::Fields;
 use alloy_formats::{put_bytes, put_varint};
+use alloy_http::{HttpClient, parse_url, read};
 
 use super::arguments::{Arguments, RESERVED, seed};
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use alloy_component::http_client::{HttpClientOptions, checked_url};
-use alloy_component::storage;
 use alloy_config::{Body, Decode};
+use alloy_http::{HttpClientOptions, checked_url};
+use alloy_system::storage;
 
 /// The shortest time between two requests, as in Alloy.
 const POLL_MIN: Duration = Duration::from_secs(10);

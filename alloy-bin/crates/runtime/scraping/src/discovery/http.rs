@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::groups::{self, BYTES_MAX, Format};
 use super::{KeptClient, Listing, Looked, Outcome};
 use alloy_component::Target;
-use alloy_component::http_client::{HttpClient, HttpClientOptions, checked_url, read};
 use alloy_config::{Body, Decode};
+use alloy_http::{HttpClient, HttpClientOptions, checked_url, read};
 
 /// The arguments of the block.
 pub struct Arguments {

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use alloy_component::http_client::{HttpClient, HttpClientOptions};
+use alloy_http::{HttpClient, HttpClientOptions};
 
 /// The last client, and the options that it was created with.
 #[derive(Default)]

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Scraper;
-use alloy_component::ownership::Keeper;
+use alloy_ownership::Keeper;
 
 /// Number of consecutive failures before another member is asked.
 const FAILURES: u32 = 3;

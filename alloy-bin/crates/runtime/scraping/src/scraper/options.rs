@@ -7,11 +7,11 @@ use super::pace::{INTERVAL_MIN, Pace};
 use crate::{
     Common, Compression, LabelPolicy, Limits, NamePolicy, Policy, SeriesRules, Settings, TimestampPolicy,
 };
-use alloy_component::http_client::HttpClientOptions;
-use alloy_component::ownership::Sharing;
 use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::NativeHistogram;
 use alloy_formats::{Escaping, Histograms, Protocol, accept_header};
+use alloy_http::HttpClientOptions;
+use alloy_ownership::Sharing;
 
 /// The decoded arguments.
 #[derive(Clone)]

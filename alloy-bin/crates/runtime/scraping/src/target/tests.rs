@@ -13,9 +13,9 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::in_flight::Budget;
 use crate::{Common, Compression, Limits, Policy, SeriesRules};
-use alloy_component::http_client::{HttpClient, HttpClientOptions};
 use alloy_component::{ConsumeError, Consumer};
 use alloy_formats::{Escaping, Protocol, accept_header};
+use alloy_http::{HttpClient, HttpClientOptions};
 use alloy_testing::{Behaviour, Targets};
 
 /// The longest wait in a test. An operation that takes longer has hung.

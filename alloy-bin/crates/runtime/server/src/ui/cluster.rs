@@ -10,7 +10,7 @@ use super::super::problems::{self, Problem};
 use super::super::routes::State;
 use super::drawing;
 use super::page::{framed, state_word, tile};
-use alloy_component::ownership::Plan;
+use alloy_ownership::Plan;
 
 /// The number of changes that are shown.
 const CHANGES_MAX: usize = 50;
@@ -53,7 +53,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
                         tr {
                             td { (peer.name) @if peer.is_self { " " span .faint { "(this one)" } } }
                             td { (state_word(peer.phase, if peer.phase == "active" { "good" } else { "warn" })) }
-                            td .number { a href={ "/ownership?owner=" (alloy_component::http_client::escape(&peer.name)) } { (of(&peer.name)) } }
+                            td .number { a href={ "/ownership?owner=" (alloy_http::escape(&peer.name)) } { (of(&peer.name)) } }
                             td { (peer.zone) }
                             td .number { (peer.weight) }
                             td .mono { (peer.address) }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 
 use super::super::components::Component;
-use alloy_component::http_client::escape;
+use alloy_http::escape;
 
 const WIDTH: usize = 540;
 const ROW: usize = 26;

@@ -12,8 +12,8 @@ use serde::Deserialize;
 use super::super::routes::State;
 use super::page::{ago, duration, framed, nothing, state_word};
 use super::targets::{labels_of, milliseconds};
-use alloy_component::http_client::escape;
-use alloy_component::ownership::{Fact, Filter, Known};
+use alloy_http::escape;
+use alloy_ownership::{Fact, Filter, Known};
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
-use alloy_component::relabel::{Explained, Labels, Step};
+use alloy_relabel::{Explained, Labels, Step};
 
 /// The most targets that are shown; the search finds the others.
 const ROWS: usize = 100;

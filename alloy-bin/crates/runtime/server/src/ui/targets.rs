@@ -10,8 +10,8 @@ use serde::Deserialize;
 use super::super::routes::State;
 use super::super::targets::{Counts, Health, Target, list};
 use super::page::{ago, duration, framed, state_word, tile};
-use alloy_component::http_client::escape;
-use alloy_component::ownership::Known;
+use alloy_http::escape;
+use alloy_ownership::Known;
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;

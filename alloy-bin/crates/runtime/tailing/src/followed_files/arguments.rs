@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::{Encoding, Format, Limits, PoolOptions, Reading};
-use alloy_component::ownership::Sharing;
 use alloy_component::{LogsReceiver, SharedTarget};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
+use alloy_ownership::Sharing;
 
 /// The arguments of the block.
 #[derive(Clone)]

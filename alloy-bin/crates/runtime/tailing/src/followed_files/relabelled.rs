@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{Driver, Inherited, Turn, Turns, now_s};
 use crate::{Bookmark, Position};
-use alloy_component::ownership::Origin;
+use alloy_ownership::Origin;
 
 /// The files whose targets have gone, and the new targets that wait for them.
 #[derive(Default)]

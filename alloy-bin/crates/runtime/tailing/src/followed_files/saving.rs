@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::{Base, Driver};
-use alloy_component::{finished, join, now_s};
+use alloy_system::{finished, join, now_s};
 
 /// The maximum time for which the last save waits until the receivers have made all lines durable.
 /// If it is not enough, some lines are sent again.

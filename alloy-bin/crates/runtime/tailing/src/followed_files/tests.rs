@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::{Encoding, Limits};
 use alloy_component::Target;
-use alloy_component::ownership::BegunTenure;
 use alloy_component::{ConsumeError, Consumer};
+use alloy_ownership::BegunTenure;
 use table::Table;
 
 mod arguments;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::targets::Named;
 use crate::{Bookmarks, Position};
-use alloy_component::ownership::{BegunTenure, Keeper, LogShard, OwnPositions, Turn};
+use alloy_ownership::{BegunTenure, Keeper, LogShard, OwnPositions, Turn};
 
 /// The functions of a [`LogShard`] that the component needs.
 pub(super) trait Turns: Send + Sync {

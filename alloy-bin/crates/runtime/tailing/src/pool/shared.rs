@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::{Pool, Shared, Source};
 use crate::disk;
-use alloy_component::ownership::Keeper;
 use alloy_formats::telemetry::Labels;
+use alloy_ownership::Keeper;
 
 impl Pool {
     /// Makes the readers ask the keeper before they read a batch and before they offer it.

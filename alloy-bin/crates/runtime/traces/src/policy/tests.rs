@@ -8,7 +8,7 @@ use regex::Regex;
 use super::*;
 use crate::{Part, Wanted};
 use alloy_formats::telemetry::Signal;
-use alloy_otlp::otlp_from_json;
+use alloy_otlp_core::otlp_from_json;
 use alloy_ottl::{Context, ErrorMode};
 
 /// Returns a message with spans of trace 1, each with these fields in JSON.

@@ -7,7 +7,7 @@ use crate::TraceId;
 use crate::kept::{Record, read_marks};
 use crate::moving::State;
 use alloy_formats::telemetry::OtlpBatch;
-use alloy_otlp::group_otlp;
+use alloy_otlp_core::group_otlp;
 
 impl TailSampler {
     /// Adds the spans of a record. It is called for all records in their order, with [`TailSampler::replay_marks`], and

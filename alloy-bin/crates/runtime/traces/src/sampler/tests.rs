@@ -69,7 +69,10 @@ impl World {
         let mut spans = 0;
         while let Some((next, _)) = self.sampler.take_sampled() {
             spans += next.items;
-            assert_eq!(alloy_otlp::check_otlp(Signal::Traces, next.body.clone()).unwrap().items, next.items);
+            assert_eq!(
+                alloy_otlp_core::check_otlp(Signal::Traces, next.body.clone()).unwrap().items,
+                next.items
+            );
             self.sampler.sent(next.body.len());
         }
         spans

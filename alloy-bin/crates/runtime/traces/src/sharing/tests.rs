@@ -6,8 +6,8 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::{Limits, Policy, Record, Rule, TailSampler, read_moved};
-use alloy_component::ownership::{ClusterFlags, start};
-use alloy_otlp::{for_each_otlp_item, otlp_from_json};
+use alloy_otlp_core::{for_each_otlp_item, otlp_from_json};
+use alloy_ownership::{ClusterFlags, start};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const TRACES: u64 = 60;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::Arguments;
 use super::pieces::Source;
 use alloy_component::Target;
-use alloy_component::relabel::LabelSet;
 use alloy_formats::telemetry::Labels;
+use alloy_relabel::LabelSet;
 
 const ID: &str = "__meta_docker_container_id";
 
@@ -65,8 +65,8 @@ pub(super) mod tests {
 
     use super::*;
     use crate::testing::decode;
-    use alloy_component::relabel::Rules;
     use alloy_config::{Body, Capsule, Decode, Scope};
+    use alloy_relabel::Rules;
 
     /// Labels that differ in the name of the stream.
     pub(in super::super) fn streams(stdout: &str, stderr: &str) -> Streams {

@@ -18,9 +18,9 @@ use super::batches::Batches;
 use super::containers::Streams;
 use super::lines::Lines;
 use super::position::Position;
-use alloy_component::http_client::escape;
 use alloy_component::readers::Reader;
 use alloy_docker_client::{Engine, Problem};
+use alloy_http::escape;
 
 /// The timeout for the head of an answer, and for the state of a container.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::position::{Position, Skip};
 use super::silence::Silence;
 use super::targets::Container;
-use alloy_component::http_client::escape;
 use alloy_component::readers::Reader;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
+use alloy_http::escape;
 use alloy_kube_client::{Api, Backoff, Lines, Meta, Problem, null_is_empty};
 
 /// The maximum number of lines and bytes in a batch. A batch contains the lines that are available

@@ -5,8 +5,8 @@ use std::hash::Hasher;
 
 use super::Arguments;
 use alloy_component::Target;
-use alloy_component::http_client::escape;
 use alloy_formats::telemetry::Labels;
+use alloy_http::escape;
 
 /// A container whose log is read.
 #[derive(Debug, Clone, PartialEq)]

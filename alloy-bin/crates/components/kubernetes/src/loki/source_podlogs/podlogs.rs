@@ -5,8 +5,8 @@ use serde_json::Value as Json;
 
 use crate::prometheus::operator::{Fields, LabelSelector, relabeling_rules};
 use alloy_component::Target;
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_kube_client::{Meta, Namespace, Object, Sources, Store, sanitized};
+use alloy_relabel::{LabelSet, Rules};
 
 /// A PodLogs resource. Its specification is decoded later, so that an invalid one does not affect the others.
 #[derive(PartialEq, Deserialize)]

@@ -8,9 +8,9 @@ use serde_json::{Map, Value as Json};
 
 use super::monitor::{Kind, Monitors, Requirement, Selector};
 use alloy_component::MetricsReceiver;
-use alloy_component::relabel::Rules;
 use alloy_config::{Body, ConversionError, Decode, Value};
 use alloy_kube_client::{Access, Role};
+use alloy_relabel::Rules;
 use alloy_scraping::scraper::{Clustering, duration};
 
 /// The arguments of a component.

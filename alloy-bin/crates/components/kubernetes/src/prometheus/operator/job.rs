@@ -14,8 +14,8 @@ use super::monitor::{Kind, Monitor, Monitors, Selector};
 use super::secrets::Secrets;
 use super::{generate, probe, scrape_config};
 use alloy_component::Target;
-use alloy_component::relabel::{LabelSet, Rules};
 use alloy_config::{Body, Decode, decode_foreign};
+use alloy_relabel::{LabelSet, Rules};
 use alloy_scraping::scraper::{Options, Pace, duration};
 use alloy_scraping::{SeriesRules, Spec};
 

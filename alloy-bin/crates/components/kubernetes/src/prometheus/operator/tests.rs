@@ -18,9 +18,9 @@ use crate::prometheus::operator_probes::Probes;
 use crate::prometheus::operator_scrapeconfigs::ScrapeConfigs;
 use crate::prometheus::operator_servicemonitors::ServiceMonitors;
 use alloy_component::Target;
-use alloy_component::relabel::Rules;
 use alloy_config::decode_foreign;
 use alloy_kube_client::{Access, Meta, Role};
+use alloy_relabel::Rules;
 use alloy_scraping::scraper::duration;
 
 /// The configuration of a job, and the way to its targets.

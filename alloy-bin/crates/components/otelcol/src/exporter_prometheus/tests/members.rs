@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::*;
-use alloy_component::ownership::{ClusterFlags, Ownership, start};
+use alloy_ownership::{ClusterFlags, Ownership, start};
 
 struct Member {
     ownership: Ownership,

@@ -2,8 +2,8 @@
 //! receiver.
 
 use super::*;
-use alloy_component::http_client::parse_url;
 use alloy_delivery::Dialect;
+use alloy_http::parse_url;
 use alloy_testing::wait::until_async;
 
 /// Time after which a test is considered to hang.
@@ -85,7 +85,7 @@ fn logs(lines: std::ops::Range<usize>) -> OtlpBatch {
     let records: Vec<String> =
         lines.map(|line| format!(r#"{{"body":{{"stringValue":"line {line} of all"}}}}"#)).collect();
     let text = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{}]}}]}}]}}"#, records.join(","));
-    alloy_otlp::otlp_from_json(Signal::Logs, text.as_bytes(), 64 << 20).expect("valid")
+    alloy_otlp_core::otlp_from_json(Signal::Logs, text.as_bytes(), 64 << 20).expect("valid")
 }
 
 /// Returns the lines that have arrived, sorted.

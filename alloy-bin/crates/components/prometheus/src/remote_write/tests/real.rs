@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use http::Request;
 
 use super::*;
-use alloy_component::http_client::{HttpClient, HttpClientOptions, read};
+use alloy_http::{HttpClient, HttpClientOptions, read};
 use alloy_testing::process::free_addresses;
 
 /// A running Prometheus that accepts remote write.

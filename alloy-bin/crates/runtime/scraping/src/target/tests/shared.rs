@@ -1,7 +1,7 @@
 //! Tests of a target that members of a cluster share: its lane, and what a stalled or cut-off member writes.
 
 use super::*;
-use alloy_component::ownership::{self, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
+use alloy_ownership::{self as ownership, ClusterFlags, Joined, Ownership, Shard, Sharing, Turn};
 use alloy_testing::wait::until_async;
 
 /// Starts a member in this process. It runs until the token is cancelled.
