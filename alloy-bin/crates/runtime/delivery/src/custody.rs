@@ -1,9 +1,8 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
-//! disk: the thread in `keeper.rs` does. `custody/accepting.rs` stores records, `custody/reading.rs`
-//! reads them, and `custody/records.rs` makes records of pieces, and pieces of records.
+//! disk: the thread in `keeper.rs` does. `custody/accepting.rs` stores records,
+//! and `custody/records.rs` makes records of pieces, and pieces of records.
 
 mod accepting;
-mod reading;
 mod records;
 
 use std::future::poll_fn;
@@ -14,7 +13,9 @@ use std::sync::Mutex;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use alloy_wal::{Access, ConsumerId, FileStorage, Gap, Log, Policy, Position, Start, Wal, Watermarks};
+use alloy_wal::{
+    Access, ConsumerId, FileStorage, Gap, Item, Log, Policy, Position, Read, Start, Wal, Watermarks,
+};
 use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
@@ -348,6 +349,36 @@ impl Custody {
         while Arc::strong_count(&self.wal) > 1 {
             tokio::time::sleep(RELEASE_LOOK).await;
         }
+    }
+
+    /// Reads the records from `position` on. Records that are no longer in memory are read by a
+    /// thread that may wait for the disk.
+    pub(super) async fn read(&self, position: Position) -> Vec<Item> {
+        self.read_up_to(position, Read::default()).await
+    }
+
+    async fn read_up_to(&self, position: Position, limit: Read) -> Vec<Item> {
+        let result = match self.wal.read_recent(position, limit).transpose() {
+            Some(result) => result,
+            None => {
+                let wal = self.wal.clone();
+                let read = tokio::task::spawn_blocking(move || wal.read(position, limit));
+                read.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+            }
+        };
+        match result {
+            Ok(items) => items,
+            Err(error) => {
+                tracing::error!(endpoint = self.keeper.endpoint(), %error, position, "cannot read the log; trying again");
+                tokio::time::sleep(FAILED_WAIT).await;
+                Vec::new()
+            }
+        }
+    }
+
+    /// Reads the records from `position` on, and may wait for the disk.
+    pub(super) fn read_now(&self, position: Position) -> alloy_wal::Result<Vec<Item>> {
+        self.wal.read(position, Read::default())
     }
 }
 

@@ -13,7 +13,6 @@
 //! | `in_flight.rs` | memory for pages that are being received |
 //! | `inflate.rs` | gzip -> page, in one step |
 //! | `known_pages.rs` | the text of pages, which similar targets share |
-//! | `own_series.rs` | the series that the agent writes for each scrape |
 //! | `page.rs` | page -> samples with the target's labels |
 //! | `policy.rs` | the rules for accepting pages |
 //! | `recurrence.rs` | pages with the series of the page before: only their values are read |
@@ -21,7 +20,7 @@
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
 //! | `staleness.rs` | staleness markers for series that have ended |
-//! | `settings.rs` | how the targets of a component are scraped |
+//! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
 //! | `shared_target.rs` | the results that a stalled or cut-off member must not write |
 //! | `target.rs` | the main loop of a target: slot after slot |
 //! | `target_labels.rs` | the labels that all samples of a target get |
@@ -36,7 +35,6 @@ mod in_flight;
 mod inflate;
 mod known_pages;
 mod metrics;
-mod own_series;
 mod page;
 mod policy;
 mod recurrence;

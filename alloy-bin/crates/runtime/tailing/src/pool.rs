@@ -18,6 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::disk;
 use super::ledger::{Claims, Ledger};
 use super::reader::{Done, EarlierLabels, Outcome, Reader, Shared};
 use super::room::Room;
@@ -26,11 +27,10 @@ use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
 use alloy_component::Fanout;
 use alloy_formats::telemetry::{Labels, LogBatch};
+use alloy_ownership::Keeper;
 use alloy_system::{finished, join};
 use sweep::Looks;
 
-mod known;
-mod shared;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -429,6 +429,30 @@ impl Pool {
             tail.close_if_quiet(now, after);
         }
     }
+
+    /// Remembers that an earlier instance of the component has read a file of this source up to
+    /// `position`. If the file was rotated since then and its new name is also a source, it is not
+    /// read again under that name.
+    pub fn remember(&self, source: &Source, position: Position) {
+        Claims::new(Arc::clone(&self.ledger), &source.labels, &source.path).remember(position);
+    }
+
+    /// Makes the readers ask the keeper before they read a batch and before they offer it.
+    pub(crate) fn set_keeper(&mut self, keeper: Keeper) {
+        self.shared = Arc::new(Shared { keeper: Some(keeper), ..Shared::clone(&self.shared) });
+    }
+
+    /// Sets the labels of the batches that a file repeats, each with the time of the last batch that has them.
+    pub(crate) fn set_earlier_labels(&mut self, key: u64, labels: Vec<(i64, Labels)>) {
+        if !labels.is_empty() {
+            self.earlier_labels.insert(key, labels.into());
+        }
+    }
+
+    /// Returns the files whose last read has failed.
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = u64> {
+        self.files.iter().filter(|(_, file)| file.error.is_some()).map(|(key, _)| *key)
+    }
 }
 
 async fn changed(watches: &mut Option<Watches>) -> Option<BTreeSet<u64>> {
@@ -442,5 +466,13 @@ async fn sleep_until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,
         None => std::future::pending().await,
+    }
+}
+
+impl Source {
+    /// Tests whether the file can be read here. Blocks.
+    pub(crate) fn try_read(&self) -> io::Result<()> {
+        let (file, _) = disk::open(&self.path)?;
+        disk::read_range(&file, 0..1).map(drop)
     }
 }

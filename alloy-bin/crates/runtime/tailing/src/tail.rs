@@ -337,7 +337,6 @@ impl Drop for Tail {
     }
 }
 
-mod earlier;
 mod opening;
 mod rare;
 mod reading;
