@@ -16,10 +16,10 @@ use super::disk::{self, Seen};
 use super::follower::{Chunk, Ending, Extent, Follower, Limits};
 use super::ledger::Claims;
 use super::packed::Format;
-use super::put_off::Ask;
+use super::put_off::{Ask, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
-use rare::Rare;
+use pending::Pending;
 
 /// The time after which a rotated file without new data counts as finished, once the new file has
 /// its first bytes. Programs continue to write to a rotated file until they receive a signal to
@@ -68,15 +68,12 @@ pub enum Step {
 pub struct Tail {
     /// All files of a pool share the settings.
     reading: Arc<Reading>,
-    /// The place to continue if no file is open and none is waiting.
-    begin: Begin,
-    /// The open file. It is boxed, because most files are idle and closed.
-    open: Option<Box<Open>>,
+    state: State,
     /// The hash of the state of the file when it was last read to its end: the state itself would take 32 bytes
     /// more for each of tens of thousands of files.
     read_up: Option<NonZeroU64>,
     quiet_since: Instant,
-    rare: Rare,
+    pending: Pending,
     /// The number of accepted batches.
     accepted: u64,
     /// True once the position was reported, so that other members know the file.
@@ -90,7 +87,47 @@ pub struct Tail {
 }
 
 #[derive(Debug)]
+enum State {
+    /// No file is open. Reading continues at this place, unless a file is waiting.
+    Closed(Begin),
+    /// A file is open. It is boxed, because most files are idle and closed.
+    Open(Box<Open>),
+}
+
+impl State {
+    fn open(&self) -> Option<&Open> {
+        match self {
+            State::Closed(_) => None,
+            State::Open(open) => Some(open),
+        }
+    }
+
+    fn open_mut(&mut self) -> Option<&mut Open> {
+        match self {
+            State::Closed(_) => None,
+            State::Open(open) => Some(open),
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self, State::Closed(_))
+    }
+
+    /// Returns the place at which the tail was when it last had no open file.
+    fn begin(&self) -> Begin {
+        match self {
+            State::Closed(begin) => *begin,
+            State::Open(open) => open.previous,
+        }
+    }
+}
+
+#[derive(Debug)]
 struct Open {
+    /// The place of the tail before this file was opened, which may be in an earlier file.
+    previous: Begin,
+    /// The last lines, if they stay in the file until the next ones are written.
+    put_off: Option<PutOff>,
     content: Content,
     follower: Follower,
     /// The first bytes, as many as a fingerprint covers. They are kept only while there is
@@ -112,11 +149,10 @@ impl Tail {
         let file_metrics = metrics.open(&claims.path);
         Tail {
             reading: reading.into(),
-            begin,
-            open: None,
+            state: State::Closed(begin),
             read_up: None,
             quiet_since: now,
-            rare: Rare::default(),
+            pending: Pending::default(),
             accepted: 0,
             is_told: false,
             claims,
@@ -128,7 +164,7 @@ impl Tail {
 
     /// Returns the position at which the current batch begins, with its intent.
     pub(super) fn offered(&self) -> Option<Position> {
-        self.open.as_ref().map(|open| open.follower.position())
+        self.state.open().map(|open| open.follower.position())
     }
 
     /// Returns the number of the current or next batch, starting at 0.
@@ -150,11 +186,13 @@ impl Tail {
     /// An empty file cannot be distinguished from other files. So until it has its first bytes,
     /// this is the position in the file before it, which the next process has to find.
     pub fn position(&self) -> Option<Position> {
-        match (&self.open, self.begin) {
-            (Some(open), Begin::At(last)) if open.follower.position().is_blank() => Some(last),
-            (Some(open), _) => Some(open.follower.position()),
-            (None, Begin::At(position)) => Some(position),
-            (None, _) => None,
+        match &self.state {
+            State::Open(open) => match open.previous {
+                Begin::At(last) if open.follower.position().is_blank() => Some(last),
+                _ => Some(open.follower.position()),
+            },
+            State::Closed(Begin::At(position)) => Some(*position),
+            State::Closed(_) => None,
         }
     }
 
@@ -169,34 +207,35 @@ impl Tail {
     /// Returns true if the file at the path was read to its end and has no new data.
     pub(super) fn is_caught_up(&self, seen: &Seen) -> bool {
         let is_read_up = self.read_up.is_some() && self.read_up == seen.digest();
-        self.rare.put_off.is_none() && self.rare.waiting.is_empty() && is_read_up
+        !self.is_waiting() && is_read_up
+    }
+
+    /// Returns true if lines are put off, or if further files wait to be read.
+    fn is_waiting(&self) -> bool {
+        self.state.open().is_some_and(|open| open.put_off.is_some()) || !self.pending.waiting.is_empty()
     }
 
     /// Returns true if the open file was read to its end and has not changed for that time.
     pub(super) fn has_rested(&self, time: Duration) -> bool {
-        let seen = self.open.as_ref().and_then(|open| open.compared).filter(|_| self.read_up.is_some());
+        let seen = self.state.open().and_then(|open| open.compared).filter(|_| self.read_up.is_some());
         seen.is_some_and(|seen| seen.modified.elapsed().is_ok_and(|age| age >= time))
     }
 
     /// Closes a file that has been quiet for `after`. Its position is kept.
     pub(super) fn close_if_quiet(&mut self, now: Instant, after: Duration) {
-        let is_waiting = self.rare.put_off.is_some() || !self.rare.waiting.is_empty();
-        if now.duration_since(self.quiet_since) >= after && !is_waiting {
+        if now.duration_since(self.quiet_since) >= after && !self.is_waiting() {
             self.close();
         }
     }
 
     fn close(&mut self) {
-        if !self.rare.waiting.is_empty() {
-            self.rare.waiting.clear();
+        if !self.pending.waiting.is_empty() {
+            self.pending.waiting.clear();
         }
-        if self.open.is_some()
-            && let Some(position) = self.position()
-        {
-            self.begin = Begin::At(position);
-            self.open = None;
+        if let Some(position) = self.position() {
+            self.state = State::Closed(Begin::At(position));
         }
-        self.rare.shrink();
+        self.pending.shrink();
     }
 
     /// Reads the next block that contains a line. Until a batch is accepted, the same lines are
@@ -223,7 +262,7 @@ impl Tail {
 
     fn try_open(&mut self, now: Instant) -> io::Result<u64> {
         self.open_if_none(now)?;
-        let Some(open) = &self.open else { return Ok(0) };
+        let Some(open) = self.state.open() else { return Ok(0) };
         let rest = open.content.size(&open.content.look()?).saturating_sub(open.follower.position().offset);
         Ok(rest.min(self.reading.limits.block_bytes() as u64))
     }
@@ -231,7 +270,7 @@ impl Tail {
     fn open_if_none(&mut self, now: Instant) -> io::Result<()> {
         self.read_up = None;
         self.begin_repeat();
-        if self.open.is_none() {
+        if self.state.is_closed() {
             self.open_next()?;
             self.skip_gone_repeats()?;
             self.quiet_since = now;
@@ -251,7 +290,7 @@ impl Tail {
     fn try_step(&mut self, now: Instant, now_ns: i64, ask: Option<Ask<'_>>) -> io::Result<Step> {
         loop {
             self.open_if_none(now)?;
-            if self.open.is_none() {
+            if self.state.is_closed() {
                 return Ok(Step::Idle);
             }
             self.look_at_put_off(now, ask.is_some());
@@ -262,11 +301,11 @@ impl Tail {
             self.say_trouble();
             let is_superseded = self.is_superseded()?;
             // The file was truncated or replaced, so the next one is opened.
-            let Some(open) = self.open.as_mut() else { continue };
+            let Some(open) = self.state.open_mut() else { continue };
             let is_complete = open.content.is_complete();
             // A program that has opened two newer files no longer writes to this one.
             let is_finished = is_complete
-                || self.rare.waiting.len() > 1
+                || self.pending.waiting.len() > 1
                 || now.duration_since(self.quiet_since) >= ROTATION_GRACE;
             if !(is_complete || is_superseded && is_finished) {
                 return Ok(self.idle());
@@ -285,7 +324,7 @@ impl Tail {
 
     /// Ends a step without lines. Only the data for the next look is kept.
     fn idle(&mut self) -> Step {
-        if let Some(open) = self.open.as_mut() {
+        if let Some(open) = self.state.open_mut() {
             if matches!(open.content, Content::Plain(_)) {
                 open.head = Bytes::new();
             }
@@ -295,7 +334,7 @@ impl Tail {
     }
 
     fn say_trouble(&mut self) {
-        if let Some(trouble) = self.open.as_mut().and_then(|open| open.content.poll_trouble()) {
+        if let Some(trouble) = self.state.open_mut().and_then(|open| open.content.poll_trouble()) {
             self.metrics.read_errors.fetch_add(1, Relaxed);
             tracing::warn!(path = %self.claims.path.display(), error = %trouble,
                 "a compressed file ends too early, its last lines may be missing");
@@ -308,7 +347,7 @@ impl Tail {
     /// # Errors
     /// See [`Tail::step`].
     pub fn last_step(&mut self, now_ns: i64) -> io::Result<Step> {
-        if self.open.is_none() || disk::look(&self.claims.path).is_ok() {
+        if self.state.is_closed() || disk::look(&self.claims.path).is_ok() {
             return Ok(Step::Idle);
         }
         Ok(self.read(Ending::Final, now_ns, None)?.map_or(Step::Idle, Step::Batch))
@@ -317,7 +356,7 @@ impl Tail {
     /// Handles a chunk that the receivers have accepted.
     pub fn handle_accepted(&mut self, chunk: impl Into<Extent>) {
         let chunk = chunk.into();
-        let open = self.open.as_mut().expect("a chunk comes from an open file, which stays open");
+        let open = self.state.open_mut().expect("a chunk comes from an open file, which stays open");
         open.follower.handle_accepted(chunk, &open.head);
         self.accepted += 1;
         self.is_told = true;
@@ -329,7 +368,7 @@ impl Tail {
 
 impl Drop for Tail {
     fn drop(&mut self) {
-        match &self.open {
+        match self.state.open() {
             Some(open) => self.claims.leave(open.follower.position()),
             None => self.position().into_iter().for_each(|position| self.claims.leave(position)),
         }
@@ -338,7 +377,7 @@ impl Drop for Tail {
 }
 
 mod opening;
-mod rare;
+mod pending;
 mod reading;
 mod repeats;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Begin, Open, Tail};
+use super::{Begin, Open, State, Tail};
 use crate::content::Opened;
 use crate::disk;
 use crate::follower::Follower;
@@ -15,9 +15,8 @@ use crate::{Fingerprint, Position, rotated};
 
 impl Tail {
     pub(super) fn open_next(&mut self) -> io::Result<()> {
-        self.rare.put_off = None;
-        if self.rare.waiting.is_empty() {
-            match self.begin {
+        if self.pending.waiting.is_empty() {
+            match self.state.begin() {
                 Begin::At(position) => {
                     let located = self.search(&position).locate()?;
                     if let Some(file) = located.file {
@@ -25,47 +24,47 @@ impl Tail {
                             tracing::info!(path = %self.claims.path.display(), rotated = %file.path.display(),
                                 "reading the rest of a rotated file");
                         }
-                        self.rare.waiting.push_back((file, Begin::At(position)));
+                        self.pending.waiting.push_back((file, Begin::At(position)));
                     }
                     self.wait_for(located.newer, position.last_ns);
                 }
                 begin => {
                     let opened = Opened::open(&self.claims.path, self.reading.format)?;
-                    self.rare.waiting.push_back((opened, begin));
+                    self.pending.waiting.push_back((opened, begin));
                 }
             }
         }
         // Files that another tail reads are skipped: that tail soon continues with its own next
         // file.
-        while let Some((opened, begin)) = self.rare.waiting.pop_front() {
-            self.open = self.start(opened, begin)?;
-            if self.open.is_some() {
+        while let Some((opened, begin)) = self.pending.waiting.pop_front() {
+            if let Some(open) = self.start(opened, begin)? {
+                self.state = State::Open(open);
                 break;
             }
         }
-        if self.rare.waiting.is_empty() {
+        if self.pending.waiting.is_empty() {
             // Hardly any of thousands of files has others waiting, so the memory of the queue is
             // released.
-            self.rare.waiting = VecDeque::new();
+            self.pending.waiting = VecDeque::new();
         }
         Ok(())
     }
 
     /// Returns true if there is something to read after the open file.
     pub(super) fn is_superseded(&mut self) -> io::Result<bool> {
-        let Some(open) = &self.open else { return Ok(false) };
-        if !self.rare.waiting.is_empty() {
+        let Some(open) = self.state.open() else { return Ok(false) };
+        if !self.pending.waiting.is_empty() {
             return Ok(true);
         }
         let position = open.follower.position();
         let Ok(seen) = disk::look(&self.claims.path) else { return Ok(false) };
-        if seen.identity == position.identity || seen.size > 0 || self.rare.empty == Some(seen) {
+        if seen.identity == position.identity || seen.size > 0 || self.pending.empty == Some(seen) {
             return Ok(seen.identity != position.identity && seen.size > 0);
         }
         // The program may still write to the old file, or there may have been another file between
         // the two.
         let newer = self.search(&position).locate()?.newer;
-        self.rare.empty = Some(seen);
+        self.pending.empty = Some(seen);
         let has_lines = newer.iter().any(|opened| opened.seen.size > 0);
         if has_lines {
             self.wait_for(newer, position.last_ns);
@@ -75,19 +74,19 @@ impl Tail {
 
     /// Finishes the open file, which was read to its end and has been replaced at its path.
     pub(super) fn finish_file(&mut self) -> io::Result<()> {
-        let Some(open) = &self.open else { return Ok(()) };
+        let Some(open) = self.state.open_mut() else { return Ok(()) };
         let position = open.follower.position();
         self.metrics.rotations.fetch_add(1, Relaxed);
         tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
-        self.begin = Begin::At(position);
+        open.previous = Begin::At(position);
         self.claims.leave(position);
-        let newer = if self.rare.waiting.is_empty() {
+        let newer = if self.pending.waiting.is_empty() {
             // There may have been several rotations since the file was opened.
             self.search(&position).locate()?.newer
         } else {
             VecDeque::new()
         };
-        self.open = None;
+        self.state = State::Closed(Begin::At(position));
         self.wait_for(newer, position.last_ns);
         Ok(())
     }
@@ -102,20 +101,20 @@ impl Tail {
             format: self.reading.format,
             position,
             led_to: self.led_to.as_deref(),
-            has_name: self.open.as_deref().is_some_and(has_name),
+            has_name: self.state.open().is_some_and(has_name),
         }
     }
 
     pub(super) fn wait_for(&mut self, newer: VecDeque<Opened>, last_ns: i64) {
         for opened in newer {
             let beginning = Position::beginning(opened.seen.identity, last_ns);
-            self.rare.waiting.push_back((opened, Begin::At(beginning)));
+            self.pending.waiting.push_back((opened, Begin::At(beginning)));
         }
         // A new empty file does not end the file before it, because the program may not have opened
         // the new one yet.
-        let is_first = self.open.is_none() && self.rare.waiting.len() == 1;
-        if !is_first && self.rare.waiting.back().is_some_and(|(last, _)| last.seen.size == 0) {
-            self.rare.waiting.pop_back();
+        let is_first = self.state.is_closed() && self.pending.waiting.len() == 1;
+        if !is_first && self.pending.waiting.back().is_some_and(|(last, _)| last.seen.size == 0) {
+            self.pending.waiting.pop_back();
         }
     }
 
@@ -158,7 +157,8 @@ impl Tail {
             }
             Claim::ReadTo(_) | Claim::Granted => own,
         };
-        if let Begin::At(last) = self.begin {
+        let previous = self.state.begin();
+        if let Begin::At(last) = previous {
             // Files are put into the queue before the ones in front of them are read, so their last
             // timestamp may be too old.
             position.last_ns = position.last_ns.max(last.last_ns);
@@ -170,6 +170,6 @@ impl Tail {
         if follower.has_preceding() {
             follower.handle_preceding(&content.read_before(follower.position().offset)?);
         }
-        Ok(Some(Box::new(Open { content, follower, head, compared: Some(seen) })))
+        Ok(Some(Box::new(Open { previous, put_off: None, content, follower, head, compared: Some(seen) })))
     }
 }

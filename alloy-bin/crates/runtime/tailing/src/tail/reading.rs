@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::Instant;
 
-use super::{Begin, Open, Tail};
+use super::{Begin, Open, State, Tail};
 use crate::Preceding;
 use crate::content::Content;
 use crate::disk::Seen;
@@ -36,7 +36,7 @@ impl Tail {
         now_ns: i64,
         ask: Option<(Instant, Ask<'_>)>,
     ) -> io::Result<Option<Chunk>> {
-        let Some(open) = self.open.as_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else { return Ok(None) };
         loop {
             let range = match ending {
                 Ending::Open => open.follower.poll_read(),
@@ -60,7 +60,7 @@ impl Tail {
                 if let Some(hole) = open.follower.poll_hole() {
                     let behind = open.content.behind_nuls(hole)?;
                     open.follower.handle_hole(behind);
-                    if !std::mem::replace(&mut self.rare.are_nuls_said, true) {
+                    if !std::mem::replace(&mut self.pending.are_nuls_said, true) {
                         tracing::warn!(path = %self.claims.path.display(), from = hole, to = behind,
                             "the file has a hole of NUL bytes, which are left out");
                     }
@@ -71,11 +71,11 @@ impl Tail {
             let can_wait = !is_repeated && open.follower.has_room_behind(&bytes);
             let unfinished = ask.filter(|_| can_wait).and_then(|(now, ask)| Some((now, ask(&chunk)?)));
             let Some((now, unfinished)) = unfinished else {
-                self.rare.put_off = None;
+                open.put_off = None;
                 return Ok(Some(chunk));
             };
             return Ok(PutOff::shorten(
-                &mut self.rare.put_off,
+                &mut open.put_off,
                 &mut open.follower,
                 chunk,
                 &bytes,
@@ -88,7 +88,8 @@ impl Tail {
     /// Makes lines readable again that have waited long enough. They are then delivered as they
     /// are.
     pub(super) fn look_at_put_off(&mut self, now: Instant, may_wait: bool) {
-        if let (Some(put_off), Some(open)) = (self.rare.put_off, &mut self.open)
+        if let Some(open) = self.state.open_mut()
+            && let Some(put_off) = open.put_off
             && (put_off.has_waited(now) || !may_wait)
         {
             open.follower.handle_waited();
@@ -98,12 +99,15 @@ impl Tail {
     /// Compares the open file with the part that was read. Returns `None` if the file was
     /// truncated; the tail then has to search for the next file.
     pub(super) fn compare(&mut self) -> io::Result<Option<Seen>> {
-        let Some(open) = self.open.as_ref() else { return Ok(None) };
+        let Some(open) = self.state.open() else { return Ok(None) };
         let before = open.follower.position();
         let seen = open.content.look()?;
         self.file_metrics.file_bytes.store(seen.size, Relaxed);
         let is_changed = open.compared.is_some_and(|compared| compared != seen);
-        if let (true, true, Begin::At(last)) = (is_changed, before.is_blank(), self.begin) {
+        if is_changed
+            && before.is_blank()
+            && let Begin::At(last) = open.previous
+        {
             // The file was empty. It may have been written, copied and truncated since then, even
             // several times.
             let located = self.search(&last).locate()?;
@@ -113,13 +117,13 @@ impl Tail {
             let is_known = located.file.is_some() && last.identity.inode != seen.identity.inode;
             if is_known && newer.front().is_some_and(|first| first.seen.identity != seen.identity) {
                 self.claims.leave(before);
-                self.open = None;
-                self.rare.waiting.clear();
+                self.state = State::Closed(Begin::At(last));
+                self.pending.waiting.clear();
                 self.wait_for(newer, last.last_ns);
                 return Ok(None);
             }
         }
-        let Some(open) = self.open.as_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else { return Ok(None) };
         if is_changed {
             open.content.handle_change()?;
         }
@@ -148,16 +152,15 @@ impl Tail {
         // Lines that were written to the file since the last look are in its copy, if a copy was
         // made.
         self.claims.leave(before);
-        self.rare.waiting.clear();
-        self.open = None;
-        self.begin = Begin::At(before);
+        self.pending.waiting.clear();
+        self.state = State::Closed(Begin::At(before));
         Ok(None)
     }
 
     /// Returns the last lines before the current batch, or `None` if none were delivered or the
     /// file is compressed. Some receivers compare lines with earlier ones.
     pub(crate) fn read_earlier(&mut self) -> io::Result<Option<Chunk>> {
-        let Some(open) = self.open.as_mut() else { return Ok(None) };
+        let Some(open) = self.state.open_mut() else { return Ok(None) };
         let position = open.follower.position();
         if position.last_ns == 0 || position.offset == 0 || !matches!(open.content, Content::Plain(_)) {
             return Ok(None);

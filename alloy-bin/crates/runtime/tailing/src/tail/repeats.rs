@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Begin, Tail};
+use super::{Begin, State, Tail};
 use crate::Position;
 
 impl Tail {
@@ -10,32 +10,32 @@ impl Tail {
     /// is the end of the lines that the previous owner has in its log.
     pub(crate) fn repeat(&mut self, batches: Vec<Position>) {
         if !batches.is_empty() {
-            self.rare.repeats = batches.into();
+            self.pending.repeats = batches.into();
         }
     }
 
     /// Prepares the next batch that has to be repeated unchanged, once the one before it is
     /// accepted.
     pub(super) fn begin_repeat(&mut self) {
-        let Some(next) = self.rare.repeats.front().copied() else { return };
-        let Some(open) = self.open.as_mut() else { return };
+        let Some(next) = self.pending.repeats.front().copied() else { return };
+        let Some(open) = self.state.open_mut() else { return };
         let position = open.follower.position();
         if position.intent.is_some() {
             return;
         }
-        let Some(intent) = next.intent else { return self.rare.repeats.clear() };
+        let Some(intent) = next.intent else { return self.pending.repeats.clear() };
         // A file that was truncated, or replaced by one with the same inode, begins again.
         let is_next_file = position.identity.inode != next.identity.inode || next.offset < position.offset;
         if is_next_file && self.accepted > 0 {
             // The previous owner had finished this file.
-            self.rare.repeats.pop_front();
+            self.pending.repeats.pop_front();
             self.continue_at(next);
         } else if open.passes_nuls_to(next.offset) {
-            self.rare.repeats.pop_front();
+            self.pending.repeats.pop_front();
             open.follower.handle_intent(intent);
         } else {
             // The file has changed, so no batch can be repeated unchanged.
-            self.rare.repeats.clear();
+            self.pending.repeats.clear();
         }
     }
 
@@ -43,9 +43,9 @@ impl Tail {
     /// repeated. The previous owner sends those from its log. If it has read this file too, the repeats go on with its
     /// batches of this file.
     pub(super) fn skip_gone_repeats(&mut self) -> io::Result<()> {
-        let Some(open) = self.open.as_mut() else { return Ok(()) };
+        let Some(open) = self.state.open_mut() else { return Ok(()) };
         let position = open.follower.position();
-        if self.rare.repeats.is_empty() || position.offset > 0 || position.intent.is_some() {
+        if self.pending.repeats.is_empty() || position.offset > 0 || position.intent.is_some() {
             return Ok(());
         }
         let begins_this_file = |batch: &Position| {
@@ -53,15 +53,15 @@ impl Tail {
                 batch.identity.inode == position.identity.inode && batch.fingerprint.matches(&open.head);
             batch.offset == 0 && batch.intent.is_some() && is_same
         };
-        if let Some(at) = self.rare.repeats.iter().rposition(begins_this_file) {
-            self.rare.repeats.drain(..at);
-            if let Some(intent) = self.rare.repeats.pop_front().and_then(|batch| batch.intent) {
+        if let Some(at) = self.pending.repeats.iter().rposition(begins_this_file) {
+            self.pending.repeats.drain(..at);
+            if let Some(intent) = self.pending.repeats.pop_front().and_then(|batch| batch.intent) {
                 open.follower.handle_intent(intent);
             }
             return Ok(());
         }
         // Only so many batches are announced, and the previous owner may have read further.
-        match std::mem::take(&mut self.rare.repeats).pop_back().filter(|last| last.intent.is_none()) {
+        match std::mem::take(&mut self.pending.repeats).pop_back().filter(|last| last.intent.is_none()) {
             Some(end) => {
                 self.continue_at(end);
                 self.open_next()
@@ -72,10 +72,10 @@ impl Tail {
 
     /// Leaves the open file for another position.
     fn continue_at(&mut self, position: Position) {
-        if let Some(open) = self.open.take() {
+        if let Some(open) = self.state.open() {
             self.claims.leave(open.follower.position());
         }
-        self.rare.waiting.clear();
-        self.begin = Begin::At(position);
+        self.pending.waiting.clear();
+        self.state = State::Closed(Begin::At(position));
     }
 }

@@ -346,7 +346,7 @@ fn quiet_files_are_closed_and_found_again() {
     world.now += CLOSE_AFTER;
     let now = world.now;
     world.tail().close_if_quiet(now, CLOSE_AFTER);
-    assert!(world.tail().open.is_none());
+    assert!(world.tail().state.is_closed());
     let seen = disk::look(&world.path("app.log")).unwrap();
     assert!(world.tail().is_caught_up(&seen), "an idle closed file costs no more than a look");
     world.append("app.log", "2\n");

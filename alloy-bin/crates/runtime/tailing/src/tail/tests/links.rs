@@ -19,7 +19,7 @@ fn linked(text: &str) -> World {
 fn close(world: &mut World) {
     let now = world.now;
     world.tail().close_if_quiet(now, Duration::ZERO);
-    assert!(world.tail().open.is_none());
+    assert!(world.tail().state.is_closed());
 }
 
 #[test]

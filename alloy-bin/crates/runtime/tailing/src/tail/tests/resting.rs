@@ -24,7 +24,7 @@ fn a_closed_file_is_known_to_be_read_until_it_changes() {
     assert_eq!(world.lines_now(), ["1"]);
     let (now, path) = (world.now, world.path("app.log"));
     world.tail().close_if_quiet(now, Duration::ZERO);
-    assert!(world.tail().open.is_none());
+    assert!(world.tail().state.is_closed());
     assert!(world.tail().is_caught_up(&disk::look(&path).unwrap()));
     world.append("app.log", "2\n");
     assert!(!world.tail().is_caught_up(&disk::look(&path).unwrap()));

@@ -1,5 +1,5 @@
-//! The parts of a tail that hardly any quiet file needs. They have a box of their own, as there may be tens of
-//! thousands of quiet files.
+//! The work that a tail has beyond its open file. It has a box of its own, because there may be tens of thousands of
+//! quiet files, and hardly any of them has such work.
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
@@ -8,7 +8,6 @@ use super::Begin;
 use crate::Position;
 use crate::content::Opened;
 use crate::disk::Seen;
-use crate::put_off::PutOff;
 
 #[derive(Debug)]
 pub(super) struct Parts {
@@ -16,7 +15,6 @@ pub(super) struct Parts {
     pub(super) waiting: VecDeque<(Opened, Begin)>,
     /// The empty file at the path, as it was at the last search for rotated files.
     pub(super) empty: Option<Seen>,
-    pub(super) put_off: Option<PutOff>,
     /// Batches that another member may have sent already. They are repeated unchanged: each has a
     /// position and an intent.
     pub(super) repeats: VecDeque<Position>,
@@ -24,30 +22,24 @@ pub(super) struct Parts {
     pub(super) are_nuls_said: bool,
 }
 
-static NONE: Parts = Parts {
-    waiting: VecDeque::new(),
-    empty: None,
-    put_off: None,
-    repeats: VecDeque::new(),
-    are_nuls_said: false,
-};
+static NONE: Parts =
+    Parts { waiting: VecDeque::new(), empty: None, repeats: VecDeque::new(), are_nuls_said: false };
 
 /// The parts. The box is allocated with the first change.
 #[derive(Debug, Default)]
-pub(super) struct Rare(Option<Box<Parts>>);
+pub(super) struct Pending(Option<Box<Parts>>);
 
-impl Rare {
+impl Pending {
     /// Frees the box if it has nothing.
     pub(super) fn shrink(&mut self) {
-        let Parts { waiting, empty, put_off, repeats, are_nuls_said } = &**self;
-        if waiting.is_empty() && repeats.is_empty() && empty.is_none() && put_off.is_none() && !are_nuls_said
-        {
+        let Parts { waiting, empty, repeats, are_nuls_said } = &**self;
+        if waiting.is_empty() && repeats.is_empty() && empty.is_none() && !are_nuls_said {
             self.0 = None;
         }
     }
 }
 
-impl Deref for Rare {
+impl Deref for Pending {
     type Target = Parts;
 
     fn deref(&self) -> &Parts {
@@ -55,11 +47,15 @@ impl Deref for Rare {
     }
 }
 
-impl DerefMut for Rare {
+impl DerefMut for Pending {
     fn deref_mut(&mut self) -> &mut Parts {
         self.0.get_or_insert_with(|| {
-            let (waiting, repeats) = (VecDeque::new(), VecDeque::new());
-            Box::new(Parts { waiting, empty: None, put_off: None, repeats, are_nuls_said: false })
+            Box::new(Parts {
+                waiting: VecDeque::new(),
+                empty: None,
+                repeats: VecDeque::new(),
+                are_nuls_said: false,
+            })
         })
     }
 }
