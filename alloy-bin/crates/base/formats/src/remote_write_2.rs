@@ -80,7 +80,7 @@ impl RemoteWrite2Encoder {
 
 /// A label and the references of its name and its value.
 #[derive(Clone, Copy)]
-struct Known<'a> {
+struct InternedLabel<'a> {
     name: &'a [u8],
     value: &'a [u8],
     references: (u32, u32),
@@ -90,10 +90,10 @@ struct Known<'a> {
 struct Request<'a, 'm> {
     symbols: Symbols,
     series: Vec<u8>,
-    external: Vec<Known<'m>>,
+    external: Vec<InternedLabel<'m>>,
     /// The labels of the previous series, by position. Consecutive series of a page share most
     /// labels, which then need no lookup in the table.
-    before: Vec<Known<'a>>,
+    before: Vec<InternedLabel<'a>>,
     references: Vec<u8>,
     families: HashMap<&'m [u8], &'m Metadata>,
     /// The metric's name and the encoded metadata of its family.
@@ -103,7 +103,7 @@ struct Request<'a, 'm> {
 impl<'a, 'm> Request<'a, 'm> {
     fn new(external: &'m Labels, metadata: &'m [Metadata]) -> Self {
         let mut symbols = Symbols::new();
-        let known = |(name, value)| Known {
+        let known = |(name, value)| InternedLabel {
             name,
             value,
             references: (symbols.reference(name), symbols.reference(value)),
@@ -172,7 +172,7 @@ impl<'a, 'm> Request<'a, 'm> {
                 Some(known) if known.name == name => (known.references.0, symbols.reference(value)),
                 _ => (symbols.reference(name), symbols.reference(value)),
             };
-            let known = Known { name, value, references };
+            let known = InternedLabel { name, value, references };
             match before.get_mut(count) {
                 Some(place) => *place = known,
                 None => before.push(known),

@@ -17,7 +17,7 @@ use std::hash::Hasher as _;
 
 use twox_hash::XxHash64;
 
-use self::families::{Family, Known, Shape};
+use self::families::{Family, FamilyMetadata, Shape};
 use self::points::Point;
 use super::attributes::AnyValue;
 use super::build::{NewAttributes, NewResource, NewScope, new_otlp_metrics};
@@ -40,7 +40,7 @@ const NOT_ATTRIBUTES: [&str; 8] = [
 /// Converts samples to a message. `version` is the version of the scope of metrics that name none.
 /// Returns the message and the number of samples that can't be converted.
 pub fn prometheus_to_otlp(batch: &SampleBatch, version: &str) -> (OtlpBatch, u64) {
-    let known = Known::of(batch.metadata());
+    let known = FamilyMetadata::of(batch.metadata());
     let mut resources: Vec<Resource<'_>> = Vec::new();
     let mut places: HashMap<(&str, &str), usize> = HashMap::new();
     let mut dropped = 0;
@@ -154,7 +154,7 @@ impl<'b> Scope<'b> {
     /// Adds a sample to its family. Returns false if it does not fit.
     fn add(
         &mut self,
-        known: &Known<'b>,
+        known: &FamilyMetadata<'b>,
         name: &'b str,
         sample: &alloy_formats::telemetry::Sample<'b>,
     ) -> bool {

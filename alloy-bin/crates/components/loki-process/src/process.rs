@@ -44,7 +44,7 @@ metrics! {
     struct Receiver {
         /// The ID of the component.
         id: Arc<str>,
-        now: Current<Now>,
+        now: Current<ActiveSettings>,
         /// A count of all log lines dropped as a result of a pipeline stage.
         dropped: Mutex<BTreeMap<String, u64>> = counter("loki_process_dropped_lines_total", reason),
         /// A count of all log lines, labels, extracted values and metadata that were truncated.
@@ -53,19 +53,19 @@ metrics! {
 }
 
 /// The settings that result from the arguments.
-struct Now {
+struct ActiveSettings {
     pipeline: Pipeline,
     next: Fanout<LogBatch>,
 }
 
-impl Now {
+impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
-        Now { pipeline: arguments.pipeline, next: Fanout::new(arguments.forward_to) }
+        ActiveSettings { pipeline: arguments.pipeline, next: Fanout::new(arguments.forward_to) }
     }
 }
 
 impl Receiver {
-    fn new(id: Arc<str>, now: Now) -> Self {
+    fn new(id: Arc<str>, now: ActiveSettings) -> Self {
         Receiver { id, now: Current::new(now), dropped: Mutex::default(), cut: Mutex::default() }
     }
 }
@@ -78,7 +78,7 @@ impl Component for Process {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         databases::open(&arguments.pipeline)?;
-        let receiver = Arc::new(Receiver::new(context.id.clone(), Now::new(arguments)));
+        let receiver = Arc::new(Receiver::new(context.id.clone(), ActiveSettings::new(arguments)));
         context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
         Ok(Process { receiver })
     }
@@ -89,7 +89,7 @@ impl Component for Process {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         databases::open(&arguments.pipeline)?;
-        let mut new = Now::new(arguments);
+        let mut new = ActiveSettings::new(arguments);
         new.pipeline.go_on_from(&self.receiver.now.get().pipeline);
         self.receiver.now.set(new);
         Ok(())

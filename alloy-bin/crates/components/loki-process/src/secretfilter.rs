@@ -89,7 +89,7 @@ pub struct SecretFilter(Arc<Receiver>);
 metrics! {
     /// The receiver that the component exports. It stays the same when the arguments change.
     struct Receiver {
-        now: Current<Now>,
+        now: Current<ActiveSettings>,
         /// The number of replaced secrets by rule and origin.
         redacted: Mutex<BTreeMap<(&'static str, String), u64>>,
         /// Total number of entries that were not searched because of rate.
@@ -97,7 +97,7 @@ metrics! {
     }
 }
 
-struct Now {
+struct ActiveSettings {
     settings: Settings,
     next: Fanout<LogBatch>,
 }
@@ -150,7 +150,7 @@ impl Settings {
     }
 }
 
-impl Now {
+impl ActiveSettings {
     /// Returns the batch without secrets, and the number of those that were found. Streams and entries stay in
     /// their places.
     fn redact(&self, batch: &LogBatch) -> (LogBatch, Counts, u64) {
@@ -181,7 +181,7 @@ impl Component for SecretFilter {
     type Arguments = Arguments;
 
     fn build(Arguments { forward_to, settings }: Arguments, context: Context) -> anyhow::Result<Self> {
-        let now = Now { settings, next: Fanout::new(forward_to) };
+        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
         let receiver = Arc::new(Receiver {
             now: Current::new(now),
             redacted: Mutex::default(),
@@ -196,7 +196,7 @@ impl Component for SecretFilter {
     }
 
     fn update(&self, Arguments { forward_to, settings }: Arguments) -> anyhow::Result<()> {
-        let now = Now { settings, next: Fanout::new(forward_to) };
+        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
         self.0.now.set(now);
         Ok(())
     }
@@ -293,7 +293,7 @@ mod tests {
         let arguments = json!({"forward_to": [], "origin_label": "job", "rate": 0.5});
         let Arguments { forward_to, settings }: Arguments =
             decode_foreign(arguments.as_object().unwrap(), &[]).unwrap();
-        let now = Now { settings, next: Fanout::new(forward_to) };
+        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
         let entries: Vec<LogEntry> = (0..1000).map(|time| LogEntry::new(time, LINE)).collect();
         let labels = alloy_formats::telemetry::Labels::new([("job", "shop")]);
         let batch = LogBatch { streams: vec![LogStream { labels, entries }], ..LogBatch::default() };

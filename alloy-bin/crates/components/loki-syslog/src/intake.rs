@@ -31,7 +31,7 @@ const SHOWN_MAX: usize = 200;
 pub(crate) struct Intake {
     pub(crate) id: Arc<str>,
     health: Health,
-    now: Current<Now>,
+    now: Current<ActiveSettings>,
     /// A lock for each lane, which is held while a batch of the lane is forwarded.
     turns: [tokio::sync::Mutex<()>; LANES],
     times: UniqueTimes,
@@ -40,7 +40,7 @@ pub(crate) struct Intake {
 }
 
 /// The settings that result from the arguments.
-pub(crate) struct Now {
+pub(crate) struct ActiveSettings {
     pub(crate) next: Fanout<LogBatch>,
     pub(crate) rules: Rules,
     /// One for each listener.
@@ -81,7 +81,7 @@ struct Streams {
 }
 
 impl Intake {
-    pub(crate) fn new(id: Arc<str>, health: Health, now: Now) -> Self {
+    pub(crate) fn new(id: Arc<str>, health: Health, now: ActiveSettings) -> Self {
         Intake {
             id,
             health,
@@ -93,12 +93,12 @@ impl Intake {
         }
     }
 
-    pub(crate) fn now(&self) -> Arc<Now> {
+    pub(crate) fn now(&self) -> Arc<ActiveSettings> {
         self.now.get()
     }
 
     /// Sets the settings for the next messages.
-    pub(crate) fn set(&self, now: Now) {
+    pub(crate) fn set(&self, now: ActiveSettings) {
         self.now.set(now);
     }
 

@@ -43,16 +43,16 @@ async fn look(address: IpAddr) -> Option<Vec<String>> {
 }
 
 /// The names of the latest senders of datagrams.
-pub(crate) struct Known {
+pub(crate) struct SenderNames {
     names: HashMap<IpAddr, (Arc<str>, u64)>,
     most: usize,
     /// The number of uses so far. The sender whose last use is the oldest is forgotten first.
     uses: u64,
 }
 
-impl Known {
+impl SenderNames {
     pub(crate) fn new(most: usize) -> Self {
-        Known { names: HashMap::new(), most, uses: 0 }
+        SenderNames { names: HashMap::new(), most, uses: 0 }
     }
 
     pub(crate) async fn names(&mut self, address: IpAddr) -> Arc<str> {

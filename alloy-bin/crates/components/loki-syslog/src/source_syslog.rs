@@ -16,7 +16,7 @@ use alloy_go_compat::address::wildcard_addresses;
 use alloy_server::Tls;
 
 use crate::arguments::{Listener, Protocol, Socket};
-use crate::intake::{Intake, Now};
+use crate::intake::{ActiveSettings, Intake};
 use crate::tcp::Port;
 use crate::udp;
 
@@ -87,10 +87,10 @@ impl Component for SourceSyslog {
     }
 }
 
-fn taken_apart(Arguments { forward_to, rules, listeners }: Arguments) -> (Vec<Socket>, Now) {
+fn taken_apart(Arguments { forward_to, rules, listeners }: Arguments) -> (Vec<Socket>, ActiveSettings) {
     let parts = listeners.into_iter().map(|Listener { socket, reading }| (socket, reading));
     let (sockets, readings) = parts.unzip();
-    (sockets, Now { next: Fanout::new(forward_to), rules, readings })
+    (sockets, ActiveSettings { next: Fanout::new(forward_to), rules, readings })
 }
 
 /// Opens the port and serves it. Another component may use the port until it has stopped, so this

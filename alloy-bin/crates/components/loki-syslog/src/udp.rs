@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::arguments::Socket;
 use crate::framing::{Frame, Frames, Rest};
 use crate::intake::{Intake, Sender};
-use crate::names::Known;
+use crate::names::SenderNames;
 
 /// The most datagrams that are forwarded at once.
 const BATCH_MAX: usize = 1000;
@@ -57,7 +57,7 @@ fn datagram(bytes: &[u8], from: SocketAddr, socket: &Socket) -> Datagram {
 }
 
 async fn forward(mut waiting: mpsc::Receiver<Datagram>, intake: Arc<Intake>, index: usize, socket: &Socket) {
-    let mut known = Known::new(socket.names);
+    let mut known = SenderNames::new(socket.names);
     let mut datagrams = Vec::new();
     while waiting.recv_many(&mut datagrams, BATCH_MAX).await > 0 {
         let has_rules = !intake.now().rules.is_empty();

@@ -40,7 +40,7 @@ pub struct Relabel {
 
 /// The receiver to which other components send. It stays the same when the arguments change.
 struct Receiver {
-    now: Current<Now>,
+    now: Current<ActiveSettings>,
     metrics: RelabelMetrics,
 }
 
@@ -59,7 +59,7 @@ metrics! {
 }
 
 /// The settings that result from the arguments.
-struct Now {
+struct ActiveSettings {
     rules: Rules,
     max_cache_size: usize,
     next: Fanout<LogBatch>,
@@ -67,10 +67,10 @@ struct Now {
     known: Mutex<HashMap<Labels, Option<Labels>>>,
 }
 
-impl Now {
+impl ActiveSettings {
     fn new(arguments: Arguments) -> Self {
         let Arguments { forward_to, rules, max_cache_size } = arguments;
-        Now { rules, max_cache_size, next: Fanout::new(forward_to), known: Mutex::default() }
+        ActiveSettings { rules, max_cache_size, next: Fanout::new(forward_to), known: Mutex::default() }
     }
 
     /// Returns the remaining streams and, for each of them, the place of its first entry in the old
@@ -119,7 +119,7 @@ impl Component for Relabel {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let now = Now::new(arguments);
+        let now = ActiveSettings::new(arguments);
         let rules = Value::from(Capsule::new(Arc::new(now.rules.clone())));
         let receiver = Arc::new(Receiver { now: Current::new(now), metrics: RelabelMetrics::default() });
         context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
@@ -132,7 +132,7 @@ impl Component for Relabel {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let (before, now) = (self.receiver.now.get(), Now::new(arguments));
+        let (before, now) = (self.receiver.now.get(), ActiveSettings::new(arguments));
         if now.rules != before.rules {
             self.exports.set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
         }

@@ -33,14 +33,14 @@ use alloy_ownership::Sharing;
 
 /// The arguments of `otelcol.exporter.prometheus`.
 pub struct Arguments {
-    now: Now,
+    now: ActiveSettings,
     gc_frequency: Duration,
     sharing: Sharing,
 }
 
 /// The conversion options and the consumers, which can change while the component runs.
 #[derive(Clone)]
-struct Now {
+struct ActiveSettings {
     options: PrometheusOptions,
     next: Fanout<SampleBatch>,
 }
@@ -78,7 +78,7 @@ impl Decode for Arguments {
         }
         let forward_to: Vec<MetricsReceiver> = body.required("forward_to");
         let sharing = body.block("clustering").unwrap_or(Sharing::Clustered);
-        Arguments { now: Now { options, next: Fanout::new(forward_to) }, gc_frequency, sharing }
+        Arguments { now: ActiveSettings { options, next: Fanout::new(forward_to) }, gc_frequency, sharing }
     }
 }
 
@@ -130,7 +130,7 @@ impl Turn {
 
 metrics! {
     struct Bridge {
-        now: Mutex<Now>,
+        now: Mutex<ActiveSettings>,
         gc_frequency: Mutex<Duration>,
         turns: [tokio::sync::Mutex<Turn>; TURNS],
         deltas: RwLock<Deltas>,
@@ -153,7 +153,7 @@ impl Bridge {
         }
     }
 
-    fn now(&self) -> Now {
+    fn now(&self) -> ActiveSettings {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -198,7 +198,7 @@ impl Bridge {
     /// Converts metrics, and passes the samples to the receivers. `share` is `None` if no other agent has these series.
     async fn write(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
         let writer = share.map_or(Writer::Single, |share| share.writer);
-        let Now { options, next } = self.now();
+        let ActiveSettings { options, next } = self.now();
         let (mut dropped, mut reason) = (0, "");
         for (index, mut resource) in Resource::all(&batch.body).enumerate() {
             if let Some(share) = share {
@@ -242,7 +242,7 @@ impl Bridge {
 
     /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.
     fn destination(&self) -> Option<u64> {
-        let Now { options, next } = self.now();
+        let ActiveSettings { options, next } = self.now();
         let PrometheusOptions { scope_labels, suffixes, resource_labels, .. } = options;
         let text = format!("{scope_labels} {suffixes} {resource_labels} {}", next.destination()?);
         Some(twox_hash::XxHash3_64::oneshot(text.as_bytes()))

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
-use crate::tail_sampling::{Desk, Settings};
+use crate::tail_sampling::{Settings, TraceBuffer};
 use alloy_component::{Component, Context, ExportType, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::Page;
@@ -28,7 +28,7 @@ impl Decode for Arguments {
 
 /// The component `otelcol.processor.tail_sampling`.
 pub struct ProcessorTailSampling {
-    desk: Arc<Desk>,
+    trace_buffer: Arc<TraceBuffer>,
     /// The way to other members, if they share the traces.
     shared: Option<Shared>,
 }
@@ -41,14 +41,14 @@ impl Component for ProcessorTailSampling {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let sharing = arguments.settings.sharing;
-        let desk = Arc::new(Desk::open(&context, arguments.settings, arguments.output)?);
-        let (input, shared) = alloy_traces::input(&context, sharing, desk.clone());
+        let trace_buffer = Arc::new(TraceBuffer::open(&context, arguments.settings, arguments.output)?);
+        let (input, shared) = alloy_traces::input(&context, sharing, trace_buffer.clone());
         context.exports.set("input", Value::from(input));
-        Ok(ProcessorTailSampling { desk, shared })
+        Ok(ProcessorTailSampling { trace_buffer, shared })
     }
 
     async fn run(&self, stop: CancellationToken) {
-        self.desk.run(self.shared.as_ref(), &stop).await;
+        self.trace_buffer.run(self.shared.as_ref(), &stop).await;
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
@@ -57,12 +57,12 @@ impl Component for ProcessorTailSampling {
             is_shared == self.shared.is_some(),
             "clustering is switched by a restart of the component"
         );
-        self.desk.update(arguments.settings, arguments.output);
+        self.trace_buffer.update(arguments.settings, arguments.output);
         Ok(())
     }
 
     fn collect(&self, page: &mut Page) {
-        self.desk.collect(page);
+        self.trace_buffer.collect(page);
         if let Some(shared) = &self.shared {
             shared.collect(page);
         }

@@ -38,16 +38,16 @@ impl Decode for Arguments {
 pub struct Enrich(Arc<Receiver>);
 
 /// The receiver that the component exports. It stays the same when the arguments change.
-struct Receiver(Mutex<Arc<Now>>);
+struct Receiver(Mutex<Arc<ActiveSettings>>);
 
-struct Now {
+struct ActiveSettings {
     enrichment: Enrichment,
     next: Fanout<SampleBatch>,
 }
 
-impl Now {
+impl ActiveSettings {
     fn new(Arguments { forward_to, enrichment }: Arguments) -> Arc<Self> {
-        Arc::new(Now { enrichment, next: Fanout::new(forward_to) })
+        Arc::new(ActiveSettings { enrichment, next: Fanout::new(forward_to) })
     }
 
     fn enrich(&self, batch: &SampleBatch) -> SampleBatch {
@@ -64,7 +64,7 @@ impl Now {
 }
 
 impl Receiver {
-    fn now(&self) -> Arc<Now> {
+    fn now(&self) -> Arc<ActiveSettings> {
         // The value is only ever replaced as a whole, so a poisoned lock does no harm.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -77,7 +77,7 @@ impl Component for Enrich {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let receiver = Arc::new(Receiver(Mutex::new(Now::new(arguments))));
+        let receiver = Arc::new(Receiver(Mutex::new(ActiveSettings::new(arguments))));
         context.exports.set("receiver", Value::from(receiver.clone() as MetricsReceiver));
         Ok(Enrich(receiver))
     }
@@ -87,7 +87,7 @@ impl Component for Enrich {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        *self.0.0.lock().unwrap_or_else(PoisonError::into_inner) = Now::new(arguments);
+        *self.0.0.lock().unwrap_or_else(PoisonError::into_inner) = ActiveSettings::new(arguments);
         Ok(())
     }
 

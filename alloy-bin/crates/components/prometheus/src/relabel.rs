@@ -46,32 +46,32 @@ pub struct Relabel {
 
 /// The receiver that the component exports. It stays the same when the arguments change.
 struct Receiver {
-    now: Mutex<Arc<Now>>,
+    now: Mutex<Arc<ActiveSettings>>,
 }
 
 /// The state that belongs to the current arguments.
-struct Now {
+struct ActiveSettings {
     relabeler: Arc<Relabeler>,
     limit: CacheLimit,
     next: Fanout<SampleBatch>,
 }
 
-impl Now {
+impl ActiveSettings {
     /// Creates the state. The cached results for series are kept as long as the rules and the limit
     /// do not change.
-    fn new(arguments: Arguments, before: Option<&Now>) -> Self {
+    fn new(arguments: Arguments, before: Option<&ActiveSettings>) -> Self {
         let Arguments { forward_to, rules, limit } = arguments;
         let same = before.filter(|before| before.limit == limit && before.relabeler.rules() == &rules);
         let relabeler = same.map_or_else(
             || Arc::new(Relabeler::new(rules, Labels::new::<&str, &str>([]), limit)),
             |before| before.relabeler.clone(),
         );
-        Now { relabeler, limit, next: Fanout::new(forward_to) }
+        ActiveSettings { relabeler, limit, next: Fanout::new(forward_to) }
     }
 }
 
 impl Receiver {
-    fn now(&self) -> Arc<Now> {
+    fn now(&self) -> Arc<ActiveSettings> {
         // A poisoned lock can be used, because the value is only ever replaced as a whole.
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -85,7 +85,7 @@ impl Component for Relabel {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let now = Now::new(arguments, None);
+        let now = ActiveSettings::new(arguments, None);
         let rules = Value::from(Capsule::new(Arc::new(now.relabeler.rules().clone())));
         let receiver = Arc::new(Receiver { now: Mutex::new(Arc::new(now)) });
         context.exports.set("receiver", Value::from(receiver.clone() as MetricsReceiver));
@@ -99,7 +99,7 @@ impl Component for Relabel {
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         let before = self.receiver.now();
-        let now = Now::new(arguments, Some(&before));
+        let now = ActiveSettings::new(arguments, Some(&before));
         if now.relabeler.rules() != before.relabeler.rules() {
             self.exports.set("rules", Capsule::new(Arc::new(now.relabeler.rules().clone())).into());
         }
@@ -173,10 +173,10 @@ mod tests {
     #[test]
     fn what_is_known_of_series_stays_as_long_as_the_rules_do() {
         let drop_all = "rule {\naction = \"drop\"\n}";
-        let first = Now::new(arguments(drop_all).unwrap(), None);
-        let same = Now::new(arguments(drop_all).unwrap(), Some(&first));
+        let first = ActiveSettings::new(arguments(drop_all).unwrap(), None);
+        let same = ActiveSettings::new(arguments(drop_all).unwrap(), Some(&first));
         assert!(Arc::ptr_eq(&first.relabeler, &same.relabeler));
-        let other = Now::new(arguments("").unwrap(), Some(&same));
+        let other = ActiveSettings::new(arguments("").unwrap(), Some(&same));
         assert!(!Arc::ptr_eq(&same.relabeler, &other.relabeler));
     }
 }

@@ -39,7 +39,7 @@ pub struct Relabel {
 metrics! {
     /// The receiver that the component exports. It stays the same when the arguments change.
     struct Receiver {
-        now: Current<Now>,
+        now: Current<ActiveSettings>,
         /// Total number of profiles processed.
         processed: AtomicU64 = counter("pyroscope_relabel_profiles_processed"),
         /// Total number of profiles forwarded.
@@ -47,14 +47,14 @@ metrics! {
     }
 }
 
-struct Now {
+struct ActiveSettings {
     rules: Rules,
     next: Fanout<ProfileBatch>,
 }
 
-impl Now {
+impl ActiveSettings {
     fn new(Arguments { forward_to, rules }: Arguments) -> Self {
-        Now { rules, next: Fanout::new(forward_to) }
+        ActiveSettings { rules, next: Fanout::new(forward_to) }
     }
 
     fn outcome(&self, labels: &Labels) -> Option<Labels> {
@@ -71,7 +71,7 @@ impl Component for Relabel {
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
-        let now = Now::new(arguments);
+        let now = ActiveSettings::new(arguments);
         let rules = Value::from(Capsule::new(Arc::new(now.rules.clone())));
         let receiver =
             Receiver { now: Current::new(now), processed: AtomicU64::new(0), written: AtomicU64::new(0) };
@@ -86,7 +86,7 @@ impl Component for Relabel {
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
-        let now = Now::new(arguments);
+        let now = ActiveSettings::new(arguments);
         if now.rules != self.receiver.now.get().rules {
             self.exports.set("rules", Capsule::new(Arc::new(now.rules.clone())).into());
         }

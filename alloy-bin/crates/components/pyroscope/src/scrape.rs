@@ -77,7 +77,7 @@ metrics! {
 }
 
 /// A target that this member scrapes. Its tasks end when this is dropped.
-struct Life {
+struct RunningTarget {
     jobs: Arc<Jobs>,
     generation: u64,
     _tasks: JoinSet<()>,
@@ -118,21 +118,21 @@ impl Scrape {
     }
 
     /// Starts the tasks of a target, if the plan still contains it.
-    fn begin(&self, key: u64) -> Option<Life> {
+    fn begin(&self, key: u64) -> Option<RunningTarget> {
         let plan = lock(&self.plan);
         let (jobs, client) = (plan.targets.get(&key)?.clone(), plan.client.clone()?);
         let mut tasks = JoinSet::new();
         for place in 0..jobs.all.len() {
             tasks.spawn(follow(jobs.clone(), place, client.clone(), self.shared.clone(), self.id.clone()));
         }
-        Some(Life { jobs, generation: plan.generation, _tasks: tasks })
+        Some(RunningTarget { jobs, generation: plan.generation, _tasks: tasks })
     }
 
     /// Starts the targets again whose URLs, labels or settings have changed.
-    fn replan(&self, lives: &mut HashMap<u64, Life>) {
+    fn replan(&self, lives: &mut HashMap<u64, RunningTarget>) {
         let changed: Vec<u64> = {
             let plan = lock(&self.plan);
-            let is_changed = |(key, life): &(&u64, &Life)| {
+            let is_changed = |(key, life): &(&u64, &RunningTarget)| {
                 let is_same = |jobs: &Arc<Jobs>| Arc::ptr_eq(jobs, &life.jobs) || *jobs == life.jobs;
                 plan.targets.get(key).is_some_and(|now| !is_same(now) || life.generation != plan.generation)
             };
@@ -175,7 +175,7 @@ impl Component for Scrape {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        let mut lives: HashMap<u64, Life> = HashMap::new();
+        let mut lives: HashMap<u64, RunningTarget> = HashMap::new();
         loop {
             self.running.store(lives.len(), Relaxed);
             tokio::select! {

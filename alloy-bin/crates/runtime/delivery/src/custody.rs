@@ -69,13 +69,13 @@ pub(super) struct Custody {
     /// written.
     ended: CancellationToken,
     /// Limits the log lines about data that the log refuses.
-    refusal_said: Said,
+    refusal_said: LogLimiter,
     /// The time and the reason of the last refusal, until the log takes data again.
     refusal: watch::Sender<Option<(Instant, String)>>,
     /// The position up to which the log was released when it last refused data.
     released_at_refusal: Mutex<Option<Position>>,
     /// Limits the log lines about data that the endpoint refuses.
-    pub(super) rejection_said: Said,
+    pub(super) rejection_said: LogLimiter,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
     figures: Arc<EndpointMetrics>,
@@ -86,9 +86,9 @@ pub(super) struct Custody {
 
 /// The time of the last log line about a state that can last for hours.
 #[derive(Default)]
-pub(super) struct Said(Mutex<Option<Instant>>);
+pub(super) struct LogLimiter(Mutex<Option<Instant>>);
 
-impl Said {
+impl LogLimiter {
     /// True if the state should be logged again. The caller then has to log it: the time is
     /// updated.
     pub(super) fn is_due(&self) -> bool {
@@ -178,10 +178,10 @@ impl Custody {
             keeper,
             keeper_thread: Mutex::new(Some(handle)),
             ended,
-            refusal_said: Said::default(),
+            refusal_said: LogLimiter::default(),
             refusal: watch::Sender::new(None),
             released_at_refusal: Mutex::default(),
-            rejection_said: Said::default(),
+            rejection_said: LogLimiter::default(),
             batch_bytes: limits.batch_bytes(),
             figures: Arc::default(),
             _share: None,

@@ -38,7 +38,7 @@ pub struct Staged {
 }
 
 /// A record that was found in the log.
-pub struct Found {
+pub struct StoredRecord {
     /// The content. The field `lane` tells its kind, as the component has set it.
     pub piece: Piece,
     /// The position after the record.
@@ -53,7 +53,7 @@ impl Journal {
 
     /// Opens or creates the log in a directory, and passes the records that were not released to `found`, in their
     /// order. `name` is the name in messages.
-    pub fn open(directory: &Path, name: &str, mut found: impl FnMut(Found)) -> anyhow::Result<Self> {
+    pub fn open(directory: &Path, name: &str, mut found: impl FnMut(StoredRecord)) -> anyhow::Result<Self> {
         let custody = Arc::new(Custody::open(directory, name, &LogLimits::default(), None)?);
         open_logs::note(directory, Arc::downgrade(&custody));
         let journal = Journal { custody, kept: Mutex::default() };
@@ -70,7 +70,7 @@ impl Journal {
                         Some((piece, _)) => {
                             // A slice would keep the whole segment of the log in memory.
                             let piece = Piece { body: Bytes::copy_from_slice(&piece.body), ..piece };
-                            found(Found { piece, end, hold: journal.keep(end) });
+                            found(StoredRecord { piece, end, hold: journal.keep(end) });
                         }
                         None => journal.custody.undecodable(
                             record.position,

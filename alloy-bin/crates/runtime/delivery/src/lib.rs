@@ -94,7 +94,7 @@ pub use clearance::{Clear, Clearance};
 pub use block::{EndpointBlock, WalBlock};
 pub use budget::{MaxSize, limit_logs};
 pub use flush_limit::FlushLimit;
-pub use journal::{Found, Journal, Staged};
+pub use journal::{Journal, Staged, StoredRecord};
 pub use open_logs::logs_have_room;
 pub use options::{
     Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options, Retry,
@@ -104,6 +104,9 @@ pub use record::{Piece, Series};
 pub use rejection::Rejection;
 pub use sink::{Sink, SinkArguments, SinkComponent};
 pub use unowned::{Unowned, UnownedLogs};
+
+// Released names.
+pub use journal::StoredRecord as Found;
 
 use custody::Custody;
 use leaving::Leaving;

@@ -122,11 +122,11 @@ pub(super) fn content(directory: &Path) -> Content {
 #[derive(Debug, Default)]
 pub struct UnownedLogs {
     storage: PathBuf,
-    found: Mutex<Found>,
+    found: Mutex<UnownedLog>,
 }
 
 #[derive(Debug, Default)]
-struct Found {
+struct UnownedLog {
     /// The logs that had no endpoint at the last check. The data in such a log does not change.
     candidates: BTreeSet<PathBuf>,
     unowned: BTreeMap<PathBuf, Option<Waiting>>,

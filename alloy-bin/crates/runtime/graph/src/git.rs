@@ -119,7 +119,7 @@ impl Decode for SshKey {
 }
 
 /// A revision of a repository.
-struct Found {
+struct FetchedRevision {
     commit: String,
     /// The name by which the server gives it out.
     wanted: String,
@@ -173,10 +173,10 @@ impl GitModule {
 
     /// Asks the repository for the commit of the revision. Of a tag and a branch with the same name,
     /// the tag counts, as in Alloy.
-    fn find(&self, folder: &Path) -> anyhow::Result<Found> {
+    fn find(&self, folder: &Path) -> anyhow::Result<FetchedRevision> {
         let revision = &self.revision;
         if matches!(revision.len(), 40 | 64) && revision.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Ok(Found { commit: revision.to_ascii_lowercase(), wanted: revision.clone() });
+            return Ok(FetchedRevision { commit: revision.to_ascii_lowercase(), wanted: revision.clone() });
         }
         let names = match revision.as_str() {
             "HEAD" => vec!["HEAD".to_owned()],
@@ -195,7 +195,7 @@ impl GitModule {
         let (commit, name) = found.with_context(|| {
             format!("the repository has no branch and no tag {revision:?}; a commit needs its full hash")
         })?;
-        Ok(Found { commit: (*commit).to_owned(), wanted: name.trim_end_matches("^{}").to_owned() })
+        Ok(FetchedRevision { commit: (*commit).to_owned(), wanted: name.trim_end_matches("^{}").to_owned() })
     }
 
     /// Runs `git` in a repository, and returns its output.

@@ -69,7 +69,7 @@ metrics! {
 
 /// The state of one server, as far as the agent knows it.
 #[derive(Default)]
-struct Known {
+struct ServerState {
     /// The server's own hash of its last answer.
     hash: String,
     /// The last text that the server has sent, whether it was loaded or not.
@@ -138,7 +138,7 @@ impl RemoteConfiguration {
     }
 
     async fn ask_repeatedly(&self, api: &Api, arguments: &Arguments) {
-        let mut known = Known::default();
+        let mut known = ServerState::default();
         let mut may_use_disk = true;
         loop {
             self.metrics.attempts.fetch_add(1, Relaxed);
@@ -160,7 +160,7 @@ impl RemoteConfiguration {
     }
 
     /// Asks the server once, loads the answer if it is new, and reports the result to the server.
-    async fn ask(&self, api: &Api, known: &mut Known) -> anyhow::Result<()> {
+    async fn ask(&self, api: &Api, known: &mut ServerState) -> anyhow::Result<()> {
         if !known.is_registered {
             api.register().await?;
             known.is_registered = true;

@@ -21,7 +21,7 @@ pub struct Access {
 }
 
 /// The resolved access.
-pub(super) struct Found {
+pub(super) struct ResolvedAccess {
     pub(super) server: Uri,
     pub(super) http: HttpClientOptions,
     /// The namespace in which the agent itself runs.
@@ -66,15 +66,15 @@ impl Access {
         Access { api_server: Some(parse_url(url).expect("a URL")), ..Access::default() }
     }
 
-    pub(super) fn find(&self) -> anyhow::Result<Found> {
+    pub(super) fn find(&self) -> anyhow::Result<ResolvedAccess> {
         match (&self.api_server, &self.kubeconfig_file) {
             (Some(server), _) => {
-                Ok(Found { server: server.clone(), http: self.http.clone(), namespace: None })
+                Ok(ResolvedAccess { server: server.clone(), http: self.http.clone(), namespace: None })
             }
             (None, Some(file)) => {
                 let (server, http) =
                     kubeconfig::read(file).with_context(|| format!("kubeconfig_file {}", file.display()))?;
-                Ok(Found { server, http, namespace: None })
+                Ok(ResolvedAccess { server, http, namespace: None })
             }
             (None, None) => {
                 let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
@@ -93,7 +93,7 @@ impl Access {
 
 /// Uses the service account of the pod. Its token is read again whenever it changes, which happens
 /// every hour.
-fn in_cluster(host: &str, port: &str, account: &Path) -> anyhow::Result<Found> {
+fn in_cluster(host: &str, port: &str, account: &Path) -> anyhow::Result<ResolvedAccess> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     let server = parse_url(&format!("https://{host}:{port}")).map_err(anyhow::Error::msg)?;
     let (token, ca) = (account.join("token"), account.join("ca.crt"));
@@ -105,7 +105,7 @@ fn in_cluster(host: &str, port: &str, account: &Path) -> anyhow::Result<Found> {
     let namespace = std::fs::read(account.join("namespace")).unwrap_or_default();
     let namespace =
         decode_text(&namespace).map(|text| text.trim().to_owned()).filter(|name| !name.is_empty());
-    Ok(Found { server, http: HttpClientOptions::new(credentials, tls, None), namespace })
+    Ok(ResolvedAccess { server, http: HttpClientOptions::new(credentials, tls, None), namespace })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use super::access::{Access, Found};
+use super::access::{Access, ResolvedAccess};
 use super::object::{Object, Selection};
 use super::store::Store;
 use alloy_http::{HttpClient, read};
@@ -81,7 +81,7 @@ impl Api {
         if let Some(api) = apis.iter().filter_map(Weak::upgrade).find(|api| api.access == *access) {
             return Ok(api);
         }
-        let Found { server, http, namespace } = access.find()?;
+        let ResolvedAccess { server, http, namespace } = access.find()?;
         let api = Arc::new(Api {
             access: access.clone(),
             server,

@@ -45,7 +45,7 @@ pub struct Fact {
 
 /// A key with its facts.
 #[derive(Debug, Clone, Serialize)]
-pub struct Known {
+pub struct KeyFacts {
     /// The key.
     #[serde(flatten)]
     pub owned: Owned,
@@ -115,7 +115,7 @@ impl Keeper {
 
 impl Ownership {
     /// Adds the facts to these keys, asking the members that work on them.
-    pub async fn know(&self, list: Vec<Owned>) -> Vec<Known> {
+    pub async fn know(&self, list: Vec<Owned>) -> Vec<KeyFacts> {
         let mut by_member: HashMap<(String, String), Vec<String>> = HashMap::new();
         for owned in &list {
             // The member that works on the key has the facts, and that is not always the owner.
@@ -142,7 +142,7 @@ impl Ownership {
         }
         let known = |owned: Owned| {
             let fact = facts.remove(&(owned.component.clone(), owned.key.clone()));
-            Known { owned, fact }
+            KeyFacts { owned, fact }
         };
         list.into_iter().map(known).collect()
     }

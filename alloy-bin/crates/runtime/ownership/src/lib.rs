@@ -51,7 +51,7 @@ pub use alloy_cluster::{Backlog, BacklogStatus};
 pub use backlogs::{BACKLOG_WAIT, Destination};
 pub use capability::{KeyFault, KeyFaultKind};
 pub use cluster::{Joined, Links, start};
-pub use facts::{Fact, Known};
+pub use facts::{Fact, KeyFacts};
 pub use flags::{ClusterFlags, Profile};
 pub use history::Change;
 pub use insight::{Candidate, Explanation, Filter, Owned, Peer, Problem};
@@ -62,6 +62,9 @@ pub use service::{Ownership, Sharing};
 pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
 pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, Simulation};
 pub use tenures::Tenures;
+
+// Released names.
+pub use facts::KeyFacts as Known;
 
 #[cfg(test)]
 mod tests;

@@ -132,7 +132,7 @@ impl Scraper {
 
     /// Scrapes this member's share of the targets until `stop` is cancelled.
     pub async fn run(&self, stop: CancellationToken) {
-        let mut targets: HashMap<u64, Life> = HashMap::new();
+        let mut targets: HashMap<u64, RunningTarget> = HashMap::new();
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
         let (mut stopped, mut flushing) = (Vec::<(u64, Option<Ended>)>::new(), JoinSet::new());
@@ -215,7 +215,7 @@ impl Scraper {
     }
 
     /// Starts scraping a target, if the plan still contains it.
-    fn begin(&self, targets: &mut HashMap<u64, Life>, key: u64, before: Before) {
+    fn begin(&self, targets: &mut HashMap<u64, RunningTarget>, key: u64, before: Before) {
         let plan = self.current();
         let Some((spec, way)) = plan.targets.get(&key).cloned() else {
             // The target was removed in the meantime: the shard will ask to stop it, and gets its
@@ -252,12 +252,12 @@ impl Scraper {
         };
         let life = crate::live_with(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
         let falls_back = plan.fallback.is_some();
-        targets.insert(key, Life { task: tokio::spawn(life), stop, spec, way, falls_back });
+        targets.insert(key, RunningTarget { task: tokio::spawn(life), stop, spec, way, falls_back });
     }
 
     /// Applies new arguments to the running targets: those whose page, pace or receivers have
     /// changed are started again.
-    async fn replan(&self, targets: &mut HashMap<u64, Life>) {
+    async fn replan(&self, targets: &mut HashMap<u64, RunningTarget>) {
         let plan = self.current();
         let changed = targets.iter().filter(|(key, life)| {
             let same = |spec: &Arc<Spec>| {
@@ -316,7 +316,7 @@ fn open_slots(storage: &Path) -> anyhow::Result<Arc<SlotFile>> {
 }
 
 /// A target that this member scrapes.
-struct Life {
+struct RunningTarget {
     task: JoinHandle<Ended>,
     stop: CancellationToken,
     spec: Arc<Spec>,

@@ -74,7 +74,7 @@ pub struct Ended {
     pub last_slot_ms: Option<i64>,
     /// The time of the end, between that slot and the next.
     ended_ms: i64,
-    life: Life,
+    life: TargetScraper,
 }
 
 impl Ended {
@@ -155,8 +155,12 @@ pub(crate) fn live_with(
         }
     };
     let shared = keeper.map(|keeper| Box::new(SharedTarget::new(spec.key, keeper)));
-    let mut life =
-        Life { staleness, read_before, shared, ..Life::new(spec, settings, fetcher, receivers, figures) };
+    let mut life = TargetScraper {
+        staleness,
+        read_before,
+        shared,
+        ..TargetScraper::new(spec, settings, fetcher, receivers, figures)
+    };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
     async move {
@@ -227,7 +231,7 @@ async fn next_turn(schedule: &mut Schedule, stop: &CancellationToken) -> Option<
 /// Scrapes the target once outside its slots and discards the result. Returns true if this agent
 /// can scrape it.
 pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetcher) -> bool {
-    let mut life = Life::new(spec, settings, fetcher, Fanout::new(Vec::new()), Arc::default());
+    let mut life = TargetScraper::new(spec, settings, fetcher, Fanout::new(Vec::new()), Arc::default());
     Box::pin(life.page(now_ms(), &mut Counts::default())).await.is_ok()
 }
 
@@ -239,7 +243,7 @@ enum Scraped {
     Again(Points),
 }
 
-struct Life {
+struct TargetScraper {
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     fetcher: Fetcher,
@@ -258,7 +262,7 @@ struct Life {
     told: [bool; 2],
 }
 
-impl Life {
+impl TargetScraper {
     fn new(
         spec: Arc<Spec>,
         settings: Arc<Settings>,
@@ -268,7 +272,7 @@ impl Life {
     ) -> Self {
         let (staleness, recurrence, read_before) = (Staleness::default(), Recurrence::default(), None);
         let (failing, told) = (false, [false; 2]);
-        Life {
+        TargetScraper {
             spec,
             settings,
             fetcher,

@@ -11,7 +11,9 @@ use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use super::routes::State;
-use alloy_ownership::{Change, Explanation, Filter, Known, Newcomer, Owned, Peer, Plan, PlanError, Problem};
+use alloy_ownership::{
+    Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem,
+};
 
 pub(super) fn routes() -> Router<Arc<State>> {
     Router::new()
@@ -114,7 +116,7 @@ struct OwnershipList {
 #[serde(untagged)]
 enum Keys {
     Plain(Vec<Owned>),
-    WithFacts(Vec<Known>),
+    WithFacts(Vec<KeyFacts>),
 }
 
 /// The most keys for which other members are asked at a time.

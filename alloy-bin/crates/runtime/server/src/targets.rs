@@ -1,7 +1,7 @@
 //! The scrape targets of the whole cluster with their states, for pages and problems.
 
 use super::routes::State;
-use alloy_ownership::{Fact, Known};
+use alloy_ownership::{Fact, KeyFacts};
 
 /// The state of a target. The order is that of the page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +36,7 @@ impl Health {
 /// A target with its labels and its state.
 pub(super) struct Target {
     #[cfg_attr(not(feature = "ui"), expect(dead_code, reason = "only the page shows it"))]
-    pub(super) known: Known,
+    pub(super) known: KeyFacts,
     #[cfg_attr(not(feature = "ui"), expect(dead_code, reason = "only the page shows them"))]
     pub(super) labels: Vec<(String, String)>,
     pub(super) health: Health,
@@ -75,7 +75,7 @@ pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
         .unzip();
     let known = state.ownership.know(owned).await.into_iter().zip(labels);
     let target =
-        |(known, labels): (Known, _)| Target { health: Health::of(known.fact.as_ref()), known, labels };
+        |(known, labels): (KeyFacts, _)| Target { health: Health::of(known.fact.as_ref()), known, labels };
     let mut targets: Vec<Target> = known.map(target).collect();
     // The list was sorted by name, and targets in the same state keep this order.
     targets.sort_by_key(|target| target.health);

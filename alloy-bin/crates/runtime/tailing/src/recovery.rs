@@ -50,16 +50,16 @@ mod tests {
     }
 
     /// One process with a component that follows one file.
-    struct Life {
+    struct AgentRun {
         bookmarks: Bookmarks,
         journal: Option<Journal>,
     }
 
-    impl Life {
+    impl AgentRun {
         fn begin(folder: &TempDir, boot: Option<&str>) -> Self {
             let recovery = Recovery::open(folder.path(), boot.and_then(Boot::new).as_ref());
             assert!(recovery.lost.is_none(), "{:?}", recovery.lost);
-            Life { bookmarks: recovery.bookmarks, journal: recovery.journal.unwrap() }
+            AgentRun { bookmarks: recovery.bookmarks, journal: recovery.journal.unwrap() }
         }
 
         fn note(&self, offset: u64) {
@@ -82,29 +82,29 @@ mod tests {
     #[test]
     fn the_journal_counts_only_in_its_boot() {
         let folder = tempfile::tempdir().unwrap();
-        let mut life = Life::begin(&folder, Some("one"));
+        let mut life = AgentRun::begin(&folder, Some("one"));
         assert_eq!(life.offset(), None);
         life.note(10);
         life.save(&folder, 10);
         life.note(20);
-        assert_eq!(Life::begin(&folder, None).offset(), Some(10), "the kernel names no boot");
-        assert_eq!(Life::begin(&folder, Some("one")).offset(), Some(20));
+        assert_eq!(AgentRun::begin(&folder, None).offset(), Some(10), "the kernel names no boot");
+        assert_eq!(AgentRun::begin(&folder, Some("one")).offset(), Some(20));
         assert_eq!(
-            Life::begin(&folder, Some("one")).offset(),
+            AgentRun::begin(&folder, Some("one")).offset(),
             Some(20),
             "also after a crash before the first save"
         );
-        assert_eq!(Life::begin(&folder, Some("two")).offset(), Some(10));
-        assert_eq!(Life::begin(&folder, Some("one")).offset(), Some(10), "back from another machine");
+        assert_eq!(AgentRun::begin(&folder, Some("two")).offset(), Some(10));
+        assert_eq!(AgentRun::begin(&folder, Some("one")).offset(), Some(10), "back from another machine");
     }
 
     #[test]
     fn a_journal_that_could_not_be_written_any_more_does_not_hide_what_was_saved() {
         let folder = tempfile::tempdir().unwrap();
-        let mut life = Life::begin(&folder, Some("one"));
+        let mut life = AgentRun::begin(&folder, Some("one"));
         life.note(10);
         life.save(&folder, 30);
-        let life = Life::begin(&folder, Some("one"));
+        let life = AgentRun::begin(&folder, Some("one"));
         assert_eq!(life.offset(), Some(30));
         assert_eq!(life.bookmarks.recovered().len(), 0);
     }
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn a_journal_that_cannot_be_read_leaves_the_bookmarks() {
         let folder = tempfile::tempdir().unwrap();
-        Life::begin(&folder, Some("one")).save(&folder, 10);
+        AgentRun::begin(&folder, Some("one")).save(&folder, 10);
         let journal = folder.path().join("bookmarks.journal");
         std::fs::remove_file(&journal).unwrap();
         std::fs::create_dir(&journal).unwrap();
@@ -131,7 +131,7 @@ mod tests {
         fn whatever_is_noted_and_saved_in_any_order_is_found(steps in proptest::collection::vec(0u8..8, 1..40)) {
             let folder = tempfile::tempdir().unwrap();
             let (mut boot, mut noted, mut saved) = (0, 0, 0);
-            let mut life = Life::begin(&folder, Some("0"));
+            let mut life = AgentRun::begin(&folder, Some("0"));
             for step in steps {
                 match step {
                     0..4 => {
@@ -144,14 +144,14 @@ mod tests {
                         saved = noted.saturating_sub(1).max(saved);
                         life.save(&folder, saved);
                     }
-                    5 | 6 => life = Life::begin(&folder, Some(&boot.to_string())),
+                    5 | 6 => life = AgentRun::begin(&folder, Some(&boot.to_string())),
                     _ => {
                         boot += 1;
                         noted = saved;
-                        life = Life::begin(&folder, Some(&boot.to_string()));
+                        life = AgentRun::begin(&folder, Some(&boot.to_string()));
                     }
                 }
-                let found = Life::begin(&copy(&folder), Some(&boot.to_string())).offset();
+                let found = AgentRun::begin(&copy(&folder), Some(&boot.to_string())).offset();
                 prop_assert_eq!(found.unwrap_or(0), noted);
             }
         }

@@ -53,7 +53,7 @@ const HOLE: [u8; 16] = [0; 16];
 
 /// The next line of a block.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct NextLine {
     /// The offset of the text. NUL bytes before a line are left out. They appear when a file was
     /// truncated and its program continues to write at the old offset.
     pub(super) begin: usize,
@@ -66,7 +66,7 @@ pub(super) struct Found {
 
 impl Text {
     /// Returns the first line of `rest`, if it is complete or too long.
-    pub(super) fn next_line(self, rest: &[u8], line_bytes_max: usize, ending: Ending) -> Option<Found> {
+    pub(super) fn next_line(self, rest: &[u8], line_bytes_max: usize, ending: Ending) -> Option<NextLine> {
         // NOTE: in all multi-byte encodings except UTF-16, no byte of a longer character is equal
         // to a line feed.
         let unit = self.unit();
@@ -74,7 +74,7 @@ impl Text {
         let begin = self.leading_nuls(rest);
         let rest = &rest[begin..];
         let found =
-            |text, taken, is_cut| Some(Found { begin, text: begin + text, taken: begin + taken, is_cut });
+            |text, taken, is_cut| Some(NextLine { begin, text: begin + text, taken: begin + taken, is_cut });
         let window = &rest[..rest.len().min(line_bytes_max + unit)];
         if let Some(end) = self.line_feed(window) {
             let text = if self.ends_with(&window[..end], b'\r') { end - unit } else { end };
@@ -97,11 +97,11 @@ impl Text {
     }
 
     /// Returns the part of the line before its first hole. The text after the hole is another line.
-    pub(super) fn before_hole(self, bytes: &[u8], line: Found) -> Found {
+    pub(super) fn before_hole(self, bytes: &[u8], line: NextLine) -> NextLine {
         match memchr::memmem::find(&bytes[line.begin..line.text], &HOLE) {
             Some(at) => {
                 let end = line.begin + at.next_multiple_of(self.unit());
-                Found { text: end, taken: end, is_cut: false, ..line }
+                NextLine { text: end, taken: end, is_cut: false, ..line }
             }
             None => line,
         }

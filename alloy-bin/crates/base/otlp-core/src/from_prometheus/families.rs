@@ -30,10 +30,10 @@ pub(super) enum Role {
 }
 
 /// The metadata of a batch, by family.
-pub(super) struct Known<'b>(HashMap<&'b str, &'b Metadata>);
+pub(super) struct FamilyMetadata<'b>(HashMap<&'b str, &'b Metadata>);
 
 /// The family to which a sample belongs.
-pub(super) struct Found<'b> {
+pub(super) struct SampleFamily<'b> {
     pub(super) name: &'b str,
     pub(super) shape: Shape,
     pub(super) role: Role,
@@ -53,19 +53,19 @@ const OWN: [(&str, &str, &str); 5] = [
     ),
 ];
 
-impl<'b> Known<'b> {
+impl<'b> FamilyMetadata<'b> {
     pub(super) fn of(metadata: &'b [Metadata]) -> Self {
-        Known(metadata.iter().map(|metadata| (metadata.family.as_str(), metadata)).collect())
+        FamilyMetadata(metadata.iter().map(|metadata| (metadata.family.as_str(), metadata)).collect())
     }
 
     /// Returns the family of a sample with this name.
-    pub(super) fn family(&self, name: &'b str, sample: &Sample<'_>) -> Found<'b> {
+    pub(super) fn family(&self, name: &'b str, sample: &Sample<'_>) -> SampleFamily<'b> {
         use Role::{Count, Created, Part, Sum, Value};
         let own = self.0.get(name).copied();
         if let Some(histogram) = sample.histogram() {
             let is_custom = histogram.schema == CUSTOM_BUCKETS_SCHEMA;
             let shape = if is_custom { Shape::Histogram } else { Shape::Exponential };
-            return Found { name, shape, role: Value, metadata: own };
+            return SampleFamily { name, shape, role: Value, metadata: own };
         }
         let plain = |name, metadata: Option<&'b Metadata>| {
             let shape = match metadata.map(|metadata| metadata.metric_type) {
@@ -73,14 +73,16 @@ impl<'b> Known<'b> {
                 Some(MetricType::Info | MetricType::StateSet) => Shape::Sum { is_monotonic: false },
                 _ => Shape::Gauge,
             };
-            Found { name, shape, role: Value, metadata }
+            SampleFamily { name, shape, role: Value, metadata }
         };
         if let Some(metadata) = own {
             return match metadata.metric_type {
-                MetricType::Summary => Found { name, shape: Shape::Summary, role: Part, metadata: own },
+                MetricType::Summary => {
+                    SampleFamily { name, shape: Shape::Summary, role: Part, metadata: own }
+                }
                 // The end of a native histogram is marked with a plain sample.
                 MetricType::Histogram if sample.value.to_bits() == STALE_NAN.to_bits() => {
-                    Found { name, shape: Shape::Exponential, role: Value, metadata: own }
+                    SampleFamily { name, shape: Shape::Exponential, role: Value, metadata: own }
                 }
                 _ => plain(name, own),
             };
@@ -97,10 +99,10 @@ impl<'b> Known<'b> {
             let metadata = self.0.get(family).copied();
             return match (metadata.map(|metadata| metadata.metric_type), role) {
                 (Some(MetricType::Histogram), Part | Sum | Count | Created) => {
-                    Found { name: family, shape: Shape::Histogram, role, metadata }
+                    SampleFamily { name: family, shape: Shape::Histogram, role, metadata }
                 }
                 (Some(MetricType::Summary), Sum | Count | Created) => {
-                    Found { name: family, shape: Shape::Summary, role, metadata }
+                    SampleFamily { name: family, shape: Shape::Summary, role, metadata }
                 }
                 // A counter keeps the end of its name.
                 (Some(MetricType::Counter), Value) => plain(name, metadata),
@@ -143,8 +145,8 @@ pub(super) struct Family<'b> {
 }
 
 impl<'b> Family<'b> {
-    pub(super) fn new(found: &Found<'b>) -> Self {
-        let Found { name, shape, metadata, .. } = *found;
+    pub(super) fn new(found: &SampleFamily<'b>) -> Self {
+        let SampleFamily { name, shape, metadata, .. } = *found;
         Family { name, shape, metadata, points: Vec::new(), places: HashMap::new() }
     }
 

@@ -30,13 +30,13 @@ pub struct Kubernetes {
     exports: Exports,
     health: Health,
     arguments: watch::Sender<Arc<Wanted>>,
-    known: Mutex<Known>,
+    known: Mutex<LastEvaluation>,
     targets: AtomicUsize,
 }
 
 /// The results of the last evaluation.
 #[derive(Default)]
-struct Known {
+struct LastEvaluation {
     sources: Option<Arc<Sources>>,
     /// The generation of the other objects that were used for `groups`, such as namespaces and
     /// nodes.
@@ -179,13 +179,13 @@ impl Kubernetes {
         has_changed
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, LastEvaluation> {
         // The data is consistent after every step, so a poisoned lock can be used.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl LastEvaluation {
     /// Creates the targets of new and changed objects. Returns true if the targets have changed.
     fn update<T: Object>(
         &mut self,

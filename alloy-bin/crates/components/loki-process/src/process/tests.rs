@@ -100,7 +100,7 @@ fn choosy(refusals: u32) -> Arc<Choosy> {
 fn receiver(inside: &str, next: Vec<LogsReceiver>) -> Receiver {
     let Ok(mut arguments) = arguments(inside) else { panic!("the stages are right") };
     arguments.forward_to = next;
-    Receiver::new("test".into(), Now::new(arguments))
+    Receiver::new("test".into(), ActiveSettings::new(arguments))
 }
 
 fn batch(lines: &[&str]) -> LogBatch {
@@ -191,7 +191,7 @@ async fn metrics_count_lines_that_were_accepted_and_go_on_after_a_reload() {
     assert_eq!(page(&receiver), expected);
 
     let kept = "stage.metrics {\nmetric.counter {\nname = \"lines\"\nmatch_all = true\naction = \"inc\"\nprefix = \"my_\"\n}\n}";
-    let mut new = Now::new(arguments(kept).unwrap_or_else(|error| panic!("{error}")));
+    let mut new = ActiveSettings::new(arguments(kept).unwrap_or_else(|error| panic!("{error}")));
     new.pipeline.go_on_from(&receiver.now.get().pipeline);
     receiver.now.set(new);
     receiver.consume(&batch).await.unwrap();

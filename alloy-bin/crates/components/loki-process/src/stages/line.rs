@@ -47,7 +47,7 @@ pub(super) enum Value {
 
 /// An extracted value, or a label.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Found<'a> {
+pub(super) enum FieldValue<'a> {
     Value(&'a Value),
     Label(&'a str),
 }
@@ -57,10 +57,10 @@ impl<'p> Extracted<'p> {
         Extracted { pairs: Vec::new(), initial }
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<Found<'_>> {
+    pub(super) fn get(&self, name: &str) -> Option<FieldValue<'_>> {
         match self.pairs.iter().find(|(other, _)| other == name) {
-            Some((_, value)) => value.as_ref().map(Found::Value),
-            None => self.initial.get(name).map(Found::Label),
+            Some((_, value)) => value.as_ref().map(FieldValue::Value),
+            None => self.initial.get(name).map(FieldValue::Label),
         }
     }
 
@@ -106,24 +106,24 @@ impl Value {
     }
 }
 
-impl<'a> Found<'a> {
+impl<'a> FieldValue<'a> {
     /// Formats the value like Go's `strconv`. Returns `None` for null, which has no text.
     pub(super) fn text(self) -> Option<Cow<'a, str>> {
         Some(match self {
-            Found::Label(text) => Cow::Borrowed(text),
-            Found::Value(Value::Text(text)) => String::from_utf8_lossy(text),
-            Found::Value(Value::Number(number)) => Cow::Owned(number.to_string()),
-            Found::Value(Value::Integer(number)) => Cow::Owned(number.to_string()),
-            Found::Value(Value::Bool(true)) => Cow::Borrowed("true"),
-            Found::Value(Value::Bool(false)) => Cow::Borrowed("false"),
-            Found::Value(Value::Null) => return None,
+            FieldValue::Label(text) => Cow::Borrowed(text),
+            FieldValue::Value(Value::Text(text)) => String::from_utf8_lossy(text),
+            FieldValue::Value(Value::Number(number)) => Cow::Owned(number.to_string()),
+            FieldValue::Value(Value::Integer(number)) => Cow::Owned(number.to_string()),
+            FieldValue::Value(Value::Bool(true)) => Cow::Borrowed("true"),
+            FieldValue::Value(Value::Bool(false)) => Cow::Borrowed("false"),
+            FieldValue::Value(Value::Null) => return None,
         })
     }
 
     /// Returns the text. Existing text is not copied.
     pub(super) fn bytes(self) -> Option<Bytes> {
         match self {
-            Found::Value(Value::Text(text)) => Some(text.clone()),
+            FieldValue::Value(Value::Text(text)) => Some(text.clone()),
             other => other.text().map(|text| Bytes::copy_from_slice(text.as_bytes())),
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::labels::is_label_name;
-use super::line::{Found, Line, Value};
+use super::line::{FieldValue, Line, Value};
 use alloy_formats::telemetry::{Labels, Page};
 use alloy_go_compat::duration::parse_signed_duration;
 
@@ -123,11 +123,11 @@ impl Metric {
 }
 
 /// Converts a value to a number. A text may also be a duration, which counts in seconds.
-fn number(found: Found<'_>) -> Option<f64> {
+fn number(found: FieldValue<'_>) -> Option<f64> {
     match found {
-        Found::Value(Value::Number(number)) => Some(*number),
-        Found::Value(Value::Integer(number)) => Some(*number as f64),
-        Found::Value(Value::Bool(value)) => Some(f64::from(u8::from(*value))),
+        FieldValue::Value(Value::Number(number)) => Some(*number),
+        FieldValue::Value(Value::Integer(number)) => Some(*number as f64),
+        FieldValue::Value(Value::Bool(value)) => Some(f64::from(u8::from(*value))),
         other => {
             let text = other.text()?;
             text.parse().ok().or_else(|| Some(parse_signed_duration(&text)? as f64 / 1e9))

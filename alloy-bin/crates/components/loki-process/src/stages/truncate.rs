@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::label_sets::LabelSets;
-use super::line::{Found, Line, Value};
+use super::line::{FieldValue, Line, Value};
 use alloy_formats::telemetry::Labels;
 
 /// One `rule` block.
@@ -130,8 +130,8 @@ fn cut_extracted(rule: &CutRule, line: &mut Line<'_>) -> usize {
     for name in names {
         // Numbers have no length.
         let found = line.extracted.get(&name);
-        let is_text = matches!(found, Some(Found::Label(_) | Found::Value(Value::Text(_))));
-        let shorter = found.filter(|_| is_text).and_then(Found::text).and_then(|text| rule.cut(&text));
+        let is_text = matches!(found, Some(FieldValue::Label(_) | FieldValue::Value(Value::Text(_))));
+        let shorter = found.filter(|_| is_text).and_then(FieldValue::text).and_then(|text| rule.cut(&text));
         if let Some(shorter) = shorter {
             line.extracted.set(name, Value::Text(shorter.into()));
             count += 1;

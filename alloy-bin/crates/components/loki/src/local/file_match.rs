@@ -55,12 +55,12 @@ impl Decode for Arguments {
 pub struct FileMatch {
     exports: Exports,
     arguments: watch::Sender<Arc<Arguments>>,
-    found: Mutex<Found>,
+    found: Mutex<MatchedTargets>,
 }
 
 /// The exported targets.
 #[derive(Default)]
-struct Found {
+struct MatchedTargets {
     fingerprint: Option<u64>,
     /// The targets, shared with the components that use them: a new file does not cause copies of
     /// all targets.
@@ -118,7 +118,7 @@ impl FileMatch {
         }
     }
 
-    fn found(&self) -> MutexGuard<'_, Found> {
+    fn found(&self) -> MutexGuard<'_, MatchedTargets> {
         // The value is valid after every step, so a poisoned lock does no harm.
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }

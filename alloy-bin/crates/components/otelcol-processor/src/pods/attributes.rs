@@ -13,12 +13,12 @@ const TEMPLATE_HASH: &str = "pod-template-hash";
 const CRON_JOB_DELAY_MINUTES: i64 = 24 * 60;
 
 /// The attributes that were found so far. A later value replaces an earlier one.
-struct Found<'r> {
+struct CollectedAttributes<'r> {
     rules: &'r Rules,
     attributes: BTreeMap<String, String>,
 }
 
-impl Found<'_> {
+impl CollectedAttributes<'_> {
     /// Sets an attribute if it is wanted and the value is known.
     fn set(&mut self, name: &str, value: &str) {
         if !value.is_empty() && self.rules.wants(name) {
@@ -36,7 +36,7 @@ impl Found<'_> {
 
 /// Returns the attributes of a pod.
 pub(super) fn pod_attributes(pod: &Pod, rules: &Rules, objects: &Objects) -> BTreeMap<String, String> {
-    let (meta, mut found) = (&pod.metadata, Found { rules, attributes: BTreeMap::new() });
+    let (meta, mut found) = (&pod.metadata, CollectedAttributes { rules, attributes: BTreeMap::new() });
     found.set("k8s.pod.name", &meta.name);
     found.set("service.name", &meta.name);
     found.set("k8s.pod.hostname", &pod.spec.hostname);

@@ -43,13 +43,13 @@ struct Table {
     looked: Option<Instant>,
     /// The generations of the objects from which the table was made.
     made_of: (u64, u64),
-    known: BTreeMap<Box<str>, Arc<Known>>,
-    gone: Vec<(Instant, Arc<Known>)>,
-    pods: HashMap<String, Arc<Known>>,
+    known: BTreeMap<Box<str>, Arc<IndexedPod>>,
+    gone: Vec<(Instant, Arc<IndexedPod>)>,
+    pods: HashMap<String, Arc<IndexedPod>>,
 }
 
 /// A pod with its attributes.
-pub(crate) struct Known {
+pub(crate) struct IndexedPod {
     pod: Arc<Pod>,
     attributes: BTreeMap<String, String>,
     identifiers: Vec<String>,
@@ -67,7 +67,7 @@ impl Index {
     }
 
     /// Returns the pod with this identifier.
-    pub(crate) fn find(&self, objects: &Objects, identifier: &str) -> Option<Arc<Known>> {
+    pub(crate) fn find(&self, objects: &Objects, identifier: &str) -> Option<Arc<IndexedPod>> {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let generations = (objects.pods.generation(), objects.others());
@@ -85,7 +85,7 @@ impl Index {
         let mut before = std::mem::take(&mut table.known);
         for (key, pod) in objects.pods.all() {
             let old = before.remove(&key);
-            let is_same = |old: &Arc<Known>| are_others_same && Arc::ptr_eq(&old.pod, &pod);
+            let is_same = |old: &Arc<IndexedPod>| are_others_same && Arc::ptr_eq(&old.pod, &pod);
             let known = match old {
                 Some(old) if is_same(&old) => old,
                 old => {
@@ -101,7 +101,7 @@ impl Index {
         table.gone.extend(before.into_values().map(|known| (now, known)));
         table.gone.retain(|(since, _)| now.duration_since(*since) <= self.plan.grace);
         // If two pods have the same address, the later one has it now.
-        let mut living: Vec<&Arc<Known>> = table.known.values().collect();
+        let mut living: Vec<&Arc<IndexedPod>> = table.known.values().collect();
         living.sort_by(|one, other| one.pod.status.start_time.cmp(&other.pod.status.start_time));
         let all = table.gone.iter().map(|(_, known)| known).chain(living);
         let pairs = all.flat_map(|known| known.identifiers.iter().map(|id| (id.clone(), known.clone())));
@@ -109,12 +109,12 @@ impl Index {
         (table.looked, table.made_of) = (Some(now), generations);
     }
 
-    fn known(&self, pod: Arc<Pod>, objects: &Objects) -> Known {
+    fn known(&self, pod: Arc<Pod>, objects: &Objects) -> IndexedPod {
         let wish = pod.metadata.annotations.get(IGNORE).map(|wish| wish.trim().to_lowercase());
         let is_ignored = wish.as_deref() == Some("true") || self.plan.excluded.has(&pod.metadata.name);
         let attributes = pod_attributes(&pod, &self.plan.rules, objects);
         let identifiers = self.identifiers(&pod, &attributes);
-        Known { pod, attributes, identifiers, is_ignored }
+        IndexedPod { pod, attributes, identifiers, is_ignored }
     }
 
     /// Returns the identifiers by which a resource may name the pod.
@@ -167,7 +167,7 @@ fn values(pod: &Pod, attributes: &BTreeMap<String, String>, source: &Source) -> 
     if value.is_empty() { Vec::new() } else { vec![value.to_owned()] }
 }
 
-impl Known {
+impl IndexedPod {
     /// Adds the attributes of the pod, of its container, and of the objects around it. Attributes that
     /// the resource has stay.
     pub(crate) fn describe(&self, rules: &Rules, resource: &mut Attributes<'_>) {
@@ -188,7 +188,7 @@ pub(crate) fn complete(resource: &mut Attributes<'_>, name: &str, value: &str) {
 /// Adds attributes of the objects that the pod, or the resource itself, names: the namespace, the node
 /// and the owners.
 pub(crate) fn describe_surroundings(
-    known: Option<&Known>,
+    known: Option<&IndexedPod>,
     rules: &Rules,
     objects: &Objects,
     resource: &mut Attributes<'_>,

@@ -50,7 +50,7 @@ async fn a_refusal_reaches_the_sender_and_what_it_sends_again_counts_once() {
         resource_labels: false,
         keep_identifying: false,
     };
-    let now = Now { options, next: Fanout::new(vec![script.clone() as MetricsReceiver]) };
+    let now = ActiveSettings { options, next: Fanout::new(vec![script.clone() as MetricsReceiver]) };
     let bridge =
         Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
     *script.refuses.lock().unwrap() = true;
@@ -107,7 +107,7 @@ async fn known_series_come_without_labels_unless_somebody_reads_them() {
         resource_labels: false,
         keep_identifying: false,
     };
-    let now = Now { options, next: Fanout::new(vec![receiver.clone() as MetricsReceiver]) };
+    let now = ActiveSettings { options, next: Fanout::new(vec![receiver.clone() as MetricsReceiver]) };
     let bridge =
         Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
     let send = async |values: std::ops::Range<u32>| {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
-use crate::spanmetrics::{Histogram, Now, Owned, Series, Start, Table};
+use crate::spanmetrics::{ArrivalTime, Histogram, Owned, Series, Start, Table};
 use crate::summaries::Instance;
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
@@ -159,7 +159,7 @@ impl Graph {
     }
 
     fn count(&mut self, edge: &Edge, now: Instant) {
-        let now = Now { unix_ns: self.since_ns, instant: now };
+        let now = ArrivalTime { unix_ns: self.since_ns, instant: now };
         let marks = self.settings.marks_virtual_nodes;
         let attributes = || attributes(edge, marks);
         let key = attributes().iter().fold(Vec::new(), |mut key, (name, value)| {

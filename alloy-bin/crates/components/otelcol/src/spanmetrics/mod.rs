@@ -16,5 +16,5 @@ mod totals;
 
 pub(crate) use self::arguments::{BOUNDS_MS, Buckets, Settings};
 pub(crate) use self::histogram::Histogram;
-pub(crate) use self::series::{INSTANCE, Now, Owned, Series, Start, Table};
+pub(crate) use self::series::{ArrivalTime, INSTANCE, Owned, Series, Start, Table};
 pub(crate) use self::totals::Totals;

@@ -60,7 +60,7 @@ pub(crate) enum Start {
 
 /// The time at which a span arrives.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Now {
+pub(crate) struct ArrivalTime {
     pub(crate) unix_ns: u64,
     pub(crate) instant: Instant,
 }
@@ -76,7 +76,7 @@ impl Table {
         &mut self,
         key: &[u8],
         has_room: bool,
-        now: Now,
+        now: ArrivalTime,
         instance: Option<&str>,
         attributes: impl FnOnce() -> Owned,
     ) -> (&mut Series, bool) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
 use super::histogram::Histogram;
-use super::series::{Example, INSTANCE, Key, Now, OVERFLOW, Owned, Series, Start, Table, overflow};
+use super::series::{ArrivalTime, Example, INSTANCE, Key, OVERFLOW, Owned, Series, Start, Table, overflow};
 use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
 use crate::summaries::Instance;
@@ -64,7 +64,7 @@ impl Totals {
 
     /// Adds the spans of a message.
     pub(crate) fn add(&mut self, batch: &OtlpBatch, unix_ns: u64) {
-        let now = Now { unix_ns, instant: Instant::now() };
+        let now = ArrivalTime { unix_ns, instant: Instant::now() };
         for_each_otlp_item(batch, |item| {
             if let Some(service) = item.resource.text(SERVICE_NAME) {
                 self.add_span(item, &service, now);
@@ -72,7 +72,7 @@ impl Totals {
         });
     }
 
-    fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: Now) {
+    fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: ArrivalTime) {
         let Totals { settings, instance, resources, series, .. } = self;
         let mut key = resource_key(item.resource, &settings.resource_key);
         // Each resource has a series at least, so this limits their number, too.

@@ -4,15 +4,15 @@
 //! | --- | --- |
 //! | `policies.rs` | the blocks `policy` |
 //! | `settings.rs` | the other arguments |
-//! | `desk.rs` | takes spans, decides in time, and passes sampled traces on |
+//! | `trace_buffer.rs` | takes spans, decides in time, and passes sampled traces on |
 //! | `records.rs` | what the log has of traces under decision |
 //! | `metrics.rs` | the metrics |
 
-mod desk;
 mod metrics;
 mod policies;
 mod records;
 mod settings;
+mod trace_buffer;
 
-pub(crate) use desk::Desk;
 pub(crate) use settings::Settings;
+pub(crate) use trace_buffer::TraceBuffer;

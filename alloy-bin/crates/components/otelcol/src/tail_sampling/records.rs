@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use alloy_delivery::{Found, Journal, Piece};
+use alloy_delivery::{Journal, Piece, StoredRecord};
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp_core::{check_otlp, otlp_part};
 use alloy_traces::{Entry, MARK_BYTES, Record, State, TailSampler, marks_of};
@@ -59,8 +59,8 @@ pub(super) fn of_entries(entries: &[Entry]) -> Vec<Piece> {
 }
 
 /// Adds a record of the log to the sampler.
-pub(super) fn replay(sampler: &mut TailSampler, now: Instant, found: Found) {
-    let Found { piece, end, hold } = found;
+pub(super) fn replay(sampler: &mut TailSampler, now: Instant, found: StoredRecord) {
+    let StoredRecord { piece, end, hold } = found;
     if piece.lane == MARKS {
         return sampler.replay_marks(&piece.body);
     }

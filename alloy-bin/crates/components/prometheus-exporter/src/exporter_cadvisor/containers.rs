@@ -45,10 +45,10 @@ pub(super) struct Containers {
     docker: Option<Engine>,
     crio: Engine,
     containerd: Option<Containerd>,
-    known: Mutex<HashMap<String, Known>>,
+    known: Mutex<HashMap<String, CachedContainer>>,
 }
 
-struct Known {
+struct CachedContainer {
     /// The group's identity. A container that is restarted has a new one.
     identity: u64,
     asked: Instant,
@@ -84,7 +84,7 @@ impl Containers {
                 Some(before) => before,
                 None => {
                     let container = self.ask(group, id).await.map(Arc::new);
-                    Known { identity: *identity, asked: Instant::now(), container }
+                    CachedContainer { identity: *identity, asked: Instant::now(), container }
                 }
             };
             found.extend(now.container.clone().map(|container| (group.clone(), container)));
@@ -94,7 +94,7 @@ impl Containers {
         found
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<String, Known>> {
+    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<String, CachedContainer>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -115,7 +115,7 @@ fn answer(chance: &Chance) -> Answer {
 /// Tells whether the outbox runs once or crashes and is opened again. Each run begins with new
 /// counters.
 #[derive(Clone, Copy, PartialEq)]
-enum Life {
+enum AgentRun {
     One,
     Many,
 }
@@ -136,7 +136,7 @@ impl Protocol {
     }
 }
 
-async fn chaos(seed: u64, life: Life, protocol: Protocol) {
+async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
     println!("seed {seed:#x}");
     let chance = Chance::new(seed);
     let mut world = World::new().await;
@@ -174,7 +174,7 @@ async fn chaos(seed: u64, life: Life, protocol: Protocol) {
         if is_down {
             world.receiver.up().await.unwrap();
         }
-        if life == Life::Many && chance.below(3) == 0 {
+        if life == AgentRun::Many && chance.below(3) == 0 {
             sending.crash().await;
             drop(outbox);
             outbox = world.open().await;
@@ -194,7 +194,7 @@ async fn chaos(seed: u64, life: Life, protocol: Protocol) {
     }
     assert_eq!(world.receiver.counts().conflicting_samples, 0);
     let figures = outbox.figures();
-    if life == Life::One {
+    if life == AgentRun::One {
         let all = LANES * ROUNDS * RECORDS as u64;
         assert_eq!((count(&figures.accepted_items), count(&figures.sent_items)), (all + bad, all));
         assert_eq!(count(&figures.rejected_items), bad);
@@ -205,15 +205,15 @@ async fn chaos(seed: u64, life: Life, protocol: Protocol) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_happens_on_the_way_all_arrives_in_order_and_is_counted() {
-    chaos(SEEDS[0], Life::One, Protocol::First).await;
+    chaos(SEEDS[0], AgentRun::One, Protocol::First).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_happens_on_the_way_a_crash_loses_nothing() {
-    chaos(SEEDS[1], Life::Many, Protocol::First).await;
+    chaos(SEEDS[1], AgentRun::Many, Protocol::First).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_happens_on_the_way_all_arrives_in_2_0_as_well() {
-    chaos(SEEDS[2], Life::One, Protocol::Second).await;
+    chaos(SEEDS[2], AgentRun::One, Protocol::Second).await;
 }

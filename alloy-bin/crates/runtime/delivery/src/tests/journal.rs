@@ -8,13 +8,13 @@ fn kept(text: &'static str) -> Piece {
 }
 
 /// Opens the log, and returns what is in it.
-fn open(folder: &Path) -> (Journal, Vec<Found>) {
+fn open(folder: &Path) -> (Journal, Vec<StoredRecord>) {
     let mut found = Vec::new();
     let journal = Journal::open(folder, "test", |record| found.push(record)).unwrap();
     (journal, found)
 }
 
-fn texts(found: &[Found]) -> Vec<&str> {
+fn texts(found: &[StoredRecord]) -> Vec<&str> {
     found.iter().map(|record| std::str::from_utf8(&record.piece.body).unwrap()).collect()
 }
 

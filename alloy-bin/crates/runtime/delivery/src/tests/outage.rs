@@ -79,9 +79,9 @@ async fn who_waits_for_a_disk_that_fills_up_is_told_in_time() {
 
 /// The log lines of this thread.
 #[derive(Clone, Default)]
-struct Said(Arc<std::sync::Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<std::sync::Mutex<Vec<u8>>>);
 
-impl std::io::Write for Said {
+impl std::io::Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().extend_from_slice(bytes);
         Ok(bytes.len())
@@ -98,7 +98,7 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
     world.options.log.segment_bytes = 64 << 10;
     world.options.log.max_bytes = Some(320 << 10);
     let outbox = world.open().await;
-    let said = Said::default();
+    let said = CapturedLog::default();
     let writer = said.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
     // NOTE: while there is only one subscriber, a thread without it that reaches a log line first

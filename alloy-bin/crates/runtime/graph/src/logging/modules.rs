@@ -108,6 +108,7 @@ const MOVED: &[(&str, &str)] = &[
     ("alloy_prometheus::scraping", "alloy_scraping"),
     ("alloy_prometheus::discovery", "alloy_scraping::discovery"),
     ("alloy_prometheus::scraper", "alloy_scraping::scraper"),
+    ("alloy_otelcol::tail_sampling::desk", "alloy_otelcol::tail_sampling::trace_buffer"),
 ];
 
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths

@@ -13,9 +13,9 @@ const BURST: u32 = 30;
 
 /// The number of log lines from each place in the code.
 #[derive(Default)]
-pub(super) struct Repeats(Mutex<HashMap<Identifier, Said>>);
+pub(super) struct Repeats(Mutex<HashMap<Identifier, RecentLines>>);
 
-struct Said {
+struct RecentLines {
     times: u32,
     message: String,
 }
@@ -32,7 +32,7 @@ impl Repeats {
         let said = said.entry(metadata.callsite()).or_insert_with(|| {
             let mut message = Message(String::new());
             event.record(&mut message);
-            Said { times: 0, message: message.0 }
+            RecentLines { times: 0, message: message.0 }
         });
         said.times = said.times.saturating_add(1);
         said.times <= BURST
@@ -42,7 +42,7 @@ impl Repeats {
     pub(super) fn tell(&self) {
         // Release the lock first, because the following log lines are counted here too.
         let said = std::mem::take(&mut *self.0.lock().expect("no code panics while holding it"));
-        for Said { times, message } in said.into_values().filter(|said| said.times > BURST) {
+        for RecentLines { times, message } in said.into_values().filter(|said| said.times > BURST) {
             tracing::warn!(left_out = times - BURST, said = message, "the same was said too often");
         }
     }

@@ -95,7 +95,7 @@ struct Log {
     waits_since: Option<u64>,
 }
 
-struct Life {
+struct AgentRun {
     handover: Handover,
     intents: Intents,
     readers: BTreeMap<u64, Reader>,
@@ -104,7 +104,7 @@ struct Life {
 
 #[derive(Default)]
 struct Machine {
-    life: Option<Life>,
+    life: Option<AgentRun>,
     incarnation: u64,
     /// The logs on the node's volume.
     logs: [Log; ENDPOINTS],

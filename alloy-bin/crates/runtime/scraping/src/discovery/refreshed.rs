@@ -72,7 +72,7 @@ pub struct DiscoveryMetrics {
 
 /// The last result for one place.
 #[derive(Default)]
-struct Known {
+struct PlaceResult {
     /// The targets as they are exported, sorted and without duplicates. The values are shared with
     /// the export.
     targets: Vec<Value>,
@@ -86,7 +86,7 @@ pub struct Refreshed<D: Discover> {
     exports: Exports,
     health: Health,
     arguments: watch::Sender<Arc<D::Arguments>>,
-    known: Mutex<BTreeMap<String, Known>>,
+    known: Mutex<BTreeMap<String, PlaceResult>>,
     metrics: DiscoveryMetrics,
     discover: D,
 }

@@ -13,7 +13,7 @@ use super::super::routes::State;
 use super::page::{ago, duration, framed, nothing, state_word};
 use super::targets::{labels_of, milliseconds};
 use alloy_http::escape;
-use alloy_ownership::{Fact, Filter, Known};
+use alloy_ownership::{Fact, Filter, KeyFacts};
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;
@@ -84,7 +84,7 @@ fn choices<'a>(chosen: &str, all: impl Iterator<Item = &'a String>) -> Markup {
     }
 }
 
-fn row(Known { owned, fact }: &Known) -> Markup {
+fn row(KeyFacts { owned, fact }: &KeyFacts) -> Markup {
     html! {
         tr {
             td .name { a href={ "/ownership/" (owned.key) } { (owned.name) } }
@@ -123,7 +123,7 @@ pub(super) async fn explained(Extract(state): Extract<Arc<State>>, Path(key): Pa
     let known =
         state.ownership.know(explanations.iter().map(|explained| explained.owned.clone()).collect()).await;
     let body = html! {
-        @for (explained, Known { owned, fact }) in explanations.iter().zip(&known) {
+        @for (explained, KeyFacts { owned, fact }) in explanations.iter().zip(&known) {
             h2 { (owned.name) }
             dl {
                 dt { "Component" } dd .mono { (owned.component) }

@@ -11,7 +11,7 @@ use super::super::routes::State;
 use super::super::targets::{Counts, Health, Target, list};
 use super::page::{ago, duration, framed, state_word, tile};
 use alloy_http::escape;
-use alloy_ownership::Known;
+use alloy_ownership::KeyFacts;
 
 /// The rows that are loaded at a time. The browser loads more when the user scrolls near the end.
 const ROWS: usize = 100;
@@ -75,7 +75,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Quer
     framed(&state, "/targets", "Targets", &body)
 }
 
-fn row(Target { known: Known { owned, fact }, labels, health }: &Target) -> Markup {
+fn row(Target { known: KeyFacts { owned, fact }, labels, health }: &Target) -> Markup {
     let fact = fact.as_ref();
     html! {
         tr {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use super::pieces::{CHUNK_BYTES, Found, Piece, Pieces, Source};
+use super::pieces::{CHUNK_BYTES, Piece, Pieces, Source, StreamItem};
 use super::position::{Position, Times};
 use alloy_docker_client::Problem;
 
@@ -110,10 +110,10 @@ impl Lines {
         lines
     }
 
-    fn handle(&mut self, found: Found) {
+    fn handle(&mut self, found: StreamItem) {
         let mut piece = match found {
-            Found::Piece(piece) => piece,
-            Found::Unreadable(text) => {
+            StreamItem::Piece(piece) => piece,
+            StreamItem::Unreadable(text) => {
                 self.unreadable += 1;
                 tracing::debug!(text = %String::from_utf8_lossy(&text), "a line without a time");
                 return;

@@ -52,7 +52,7 @@ pub(super) struct Piece {
 
 /// Something in the stream.
 #[derive(Debug, PartialEq)]
-pub(super) enum Found {
+pub(super) enum StreamItem {
     Piece(Piece),
     /// Text without a timestamp.
     Unreadable(Bytes),
@@ -91,17 +91,17 @@ impl Pieces {
     }
 
     /// Returns the next piece, or `None` if it is not complete yet.
-    pub(super) fn next(&mut self) -> Result<Option<Found>, Problem> {
+    pub(super) fn next(&mut self) -> Result<Option<StreamItem>, Problem> {
         if !self.has_terminal {
             return self.next_frame();
         }
         match self.next_text() {
-            Some(Found::Unreadable(text)) if text.starts_with(ERROR) => Err(problem(&text)),
+            Some(StreamItem::Unreadable(text)) if text.starts_with(ERROR) => Err(problem(&text)),
             found => Ok(found),
         }
     }
 
-    fn next_frame(&mut self) -> Result<Option<Found>, Problem> {
+    fn next_frame(&mut self) -> Result<Option<StreamItem>, Problem> {
         let Some((head, rest)) = self.buffer.split_first_chunk::<8>() else { return Ok(None) };
         let [kind, a, b, c, length @ ..] = *head;
         let length = u32::from_be_bytes(length) as usize;
@@ -123,13 +123,13 @@ impl Pieces {
         let frame = frame.slice(..frame.len() - usize::from(is_whole));
         Ok(Some(match split_stamp(&frame) {
             Some((time_ns, from)) => {
-                Found::Piece(Piece { source, time_ns, text: frame.slice(from..), is_whole })
+                StreamItem::Piece(Piece { source, time_ns, text: frame.slice(from..), is_whole })
             }
-            None => Found::Unreadable(frame),
+            None => StreamItem::Unreadable(frame),
         }))
     }
 
-    fn next_text(&mut self) -> Option<Found> {
+    fn next_text(&mut self) -> Option<StreamItem> {
         // IMPORTANT: what is cut must not depend on how much was received at once. Else the pieces
         // would be counted differently when the log is read again.
         let length = self.buffer.len().min(TEXT_BYTES_MAX);
@@ -147,7 +147,7 @@ impl Pieces {
         let found = self.take_text(end, true);
         if line_break.is_some() {
             self.buffer.advance(1);
-        } else if let Found::Piece(piece) = &found {
+        } else if let StreamItem::Piece(piece) = &found {
             self.cut_ns = Some(piece.time_ns);
         }
         Some(found)
@@ -155,7 +155,7 @@ impl Pieces {
 
     /// Returns the text after the last line break, or `None` if there is no more. The container must
     /// have ended.
-    pub(super) fn finish(&mut self) -> Option<Found> {
+    pub(super) fn finish(&mut self) -> Option<StreamItem> {
         self.searched = 0;
         if !self.has_terminal || self.buffer.is_empty() {
             return None;
@@ -176,24 +176,24 @@ impl Pieces {
     }
 
     /// Removes the text up to this place from the buffer.
-    fn take_text(&mut self, end: usize, is_whole: bool) -> Found {
+    fn take_text(&mut self, end: usize, is_whole: bool) -> StreamItem {
         let line = self.buffer.split_to(end).freeze();
         let found = self.text_piece(line, is_whole);
         self.cut_ns = None;
         found
     }
 
-    fn text_piece(&self, line: Bytes, is_whole: bool) -> Found {
+    fn text_piece(&self, line: Bytes, is_whole: bool) -> StreamItem {
         let (time_ns, from) = match (split_stamp(&line), self.cut_ns) {
             (Some(split), _) => split,
             (None, Some(cut_ns)) => (cut_ns, 0),
-            (None, None) => return Found::Unreadable(line),
+            (None, None) => return StreamItem::Unreadable(line),
         };
         let text = match without_repeats(&line[from..], &line[..from]) {
             Cow::Borrowed(text) => line.slice_ref(text),
             Cow::Owned(text) => text.into(),
         };
-        Found::Piece(Piece { source: Source::Stdout, time_ns, text, is_whole })
+        StreamItem::Piece(Piece { source: Source::Stdout, time_ns, text, is_whole })
     }
 }
 
@@ -271,12 +271,12 @@ pub(super) mod tests {
         }
     }
 
-    fn show(found: Result<Found, Problem>) -> String {
+    fn show(found: Result<StreamItem, Problem>) -> String {
         let text = |text: Bytes| String::from_utf8(text.to_vec()).unwrap();
         match found {
             Err(problem) => problem.to_string(),
-            Ok(Found::Unreadable(line)) => format!("? {}", text(line)),
-            Ok(Found::Piece(piece)) => {
+            Ok(StreamItem::Unreadable(line)) => format!("? {}", text(line)),
+            Ok(StreamItem::Piece(piece)) => {
                 let (source, end) = (piece.source, if piece.is_whole { "" } else { "+" });
                 format!("{source:?} {} {}{end}", piece.time_ns % 1000, text(piece.text))
             }
@@ -348,14 +348,16 @@ pub(super) mod tests {
         let mut pieces = Pieces::new(true);
         pieces.push(stream.as_bytes(), NOW_NS);
         let lengths: Vec<usize> = std::iter::from_fn(|| pieces.next().unwrap())
-            .map(|found| if let Found::Piece(piece) = found { piece.text.len() } else { 0 })
+            .map(|found| if let StreamItem::Piece(piece) = found { piece.text.len() } else { 0 })
             .collect();
         assert_eq!(lengths, [64 * CHUNK_BYTES, CHUNK_BYTES]);
         // Podman's timestamps are shorter, so the rest does not begin with one.
         let stream = format!("2023-11-14T22:13:20Z {}\n", "y".repeat(TEXT_BYTES_MAX));
         let mut pieces = Pieces::new(true);
         pieces.push(stream.as_bytes(), NOW_NS);
-        let found: Vec<Found> = std::iter::from_fn(|| pieces.next().unwrap()).collect();
-        assert!(matches!(&found[..], [Found::Piece(_), Found::Piece(rest)] if rest.text.len() == 21));
+        let found: Vec<StreamItem> = std::iter::from_fn(|| pieces.next().unwrap()).collect();
+        assert!(
+            matches!(&found[..], [StreamItem::Piece(_), StreamItem::Piece(rest)] if rest.text.len() == 21)
+        );
     }
 }

@@ -39,7 +39,7 @@ pub(super) struct Made {
 }
 
 /// A target with its scrape interval and timeout.
-pub(super) type Found = (Spec, Pace);
+pub(super) type PacedTarget = (Spec, Pace);
 
 /// Settings that have different names in Prometheus and in `prometheus.scrape`.
 const RENAMED: [(&str, &str); 2] = [
@@ -218,7 +218,7 @@ impl Job {
         first: &Rules,
         found: Vec<Target>,
         excluded_labels: &[String],
-    ) -> (HashMap<u64, Found>, Vec<String>) {
+    ) -> (HashMap<u64, PacedTarget>, Vec<String>) {
         let mut common = self.options.common(&self.name, excluded_labels);
         let pace = self.options.pace();
         let written = |duration: Duration| format!("{}ms", duration.as_millis());

@@ -30,7 +30,7 @@ type Place = (Role, bool, String);
 
 /// A number that changes whenever the targets of a job may have changed, with a function that returns
 /// these targets.
-type Found<'a> = (u64, Box<dyn Fn() -> Vec<Target> + 'a>);
+type VersionedTargets<'a> = (u64, Box<dyn Fn() -> Vec<Target> + 'a>);
 
 impl Places {
     /// Watches the origins of the targets of these jobs, and no others. `reads_all` is true if
@@ -115,7 +115,7 @@ impl Places {
     }
 
     /// Returns the targets of a job, or `None` while they are unknown.
-    pub(super) fn find<'a>(&'a self, finding: &'a Finding) -> Option<Found<'a>> {
+    pub(super) fn find<'a>(&'a self, finding: &'a Finding) -> Option<VersionedTargets<'a>> {
         match finding {
             Finding::Listed(targets) => Some((0, Box::new(|| targets.clone()))),
             Finding::Discovered(wanted) => {
@@ -131,7 +131,7 @@ impl Places {
         }
     }
 
-    fn select<'a>(&'a self, selection: &'a Selection) -> Option<Found<'a>> {
+    fn select<'a>(&'a self, selection: &'a Selection) -> Option<VersionedTargets<'a>> {
         let places = self.places(selection);
         let sources: Option<Vec<&Arc<Sources>>> = places
             .iter()

@@ -22,14 +22,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// The objects that were read, and those that are needed.
 #[derive(Default)]
 pub(super) struct Secrets {
-    known: BTreeMap<Place, Known>,
+    known: BTreeMap<Place, CachedContents>,
     wanted: Mutex<BTreeSet<Place>>,
 }
 
 /// The location of an object: its kind, the namespace, and the name.
 type Place = (DataKind, String, String);
 
-struct Known {
+struct CachedContents {
     content: Result<BTreeMap<String, Secret>, String>,
     until: Instant,
 }
@@ -113,12 +113,12 @@ impl Secrets {
             is_away |= matches!(content, Err((_, true)));
             // Known content stays valid while the server can't be reached.
             let content = match (content, before) {
-                (Err((_, true)), Some(Known { content: Ok(content), .. })) => Ok(content.clone()),
+                (Err((_, true)), Some(CachedContents { content: Ok(content), .. })) => Ok(content.clone()),
                 (content, _) => content.map_err(|(problem, _)| problem),
             };
             has_changed |= before.is_none_or(|known| known.content != content);
             let again = if content.is_ok() && !is_away { AGAIN } else { AGAIN_IF_MISSING };
-            self.known.insert(place, Known { content, until: Instant::now() + again });
+            self.known.insert(place, CachedContents { content, until: Instant::now() + again });
         }
         has_changed
     }
@@ -150,7 +150,7 @@ impl Secrets {
                 let contents: Contents = serde_json::from_value(object.clone()).expect("it has data");
                 let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default().to_owned();
                 let until = Instant::now() + AGAIN;
-                let known = Known { content: Ok(contents.texts(kind)), until };
+                let known = CachedContents { content: Ok(contents.texts(kind)), until };
                 secrets.known.insert((kind, text("namespace"), text("name")), known);
             }
         }

@@ -35,7 +35,7 @@ pub(super) struct State<M: Monitors> {
     number: u64,
     places: Places,
     /// The results of the jobs, by name.
-    found: HashMap<String, Found>,
+    found: HashMap<String, JobResult>,
 }
 
 struct Jobs<M> {
@@ -45,7 +45,7 @@ struct Jobs<M> {
 }
 
 /// The last result of a job.
-struct Found {
+struct JobResult {
     /// The namespace of the monitor.
     namespace: Box<str>,
     /// The numbers of the monitor's jobs and of the place from which the targets were selected.
@@ -151,7 +151,7 @@ impl<M: Monitors> State<M> {
         }
         // If the monitors of a namespace are currently unknown, the targets of this namespace are
         // kept.
-        let stays = |found: &Found| {
+        let stays = |found: &JobResult| {
             let store = self.stores.get("").or_else(|| self.stores.get(&*found.namespace));
             store.is_some_and(|store| !store.is_complete())
         };
@@ -164,7 +164,7 @@ impl<M: Monitors> State<M> {
     }
 
     /// Returns the result of a job, and true if it differs from the previous one.
-    fn find_one(&self, job: &Job, jobs: &Jobs<M>, old: Option<Found>) -> (Option<Found>, bool) {
+    fn find_one(&self, job: &Job, jobs: &Jobs<M>, old: Option<JobResult>) -> (Option<JobResult>, bool) {
         let Some((number, targets)) = self.places.find(&job.finding) else { return (old, false) };
         let made_of = (jobs.number, number);
         if old.as_ref().is_some_and(|old| old.made_of == made_of) {
@@ -187,7 +187,7 @@ impl<M: Monitors> State<M> {
             format!("{}: {} targets cannot be scraped; the first: {first}", job.name, problems.len())
         });
         let namespace = jobs.monitor.metadata.namespace.clone();
-        (Some(Found { namespace, made_of, targets, ways, problem }), true)
+        (Some(JobResult { namespace, made_of, targets, ways, problem }), true)
     }
 
     /// Returns the plan with all targets.

@@ -94,7 +94,7 @@ impl World {
         handover.set_keys(self.began + Duration::from_millis(self.ms), 0..KEYS);
         let intents = Intents::default();
         let phases = BTreeMap::from([(node, (incarnation, Phase::Joining))]);
-        self.machines[node].life = Some(Life { handover, intents, readers: BTreeMap::new(), phases });
+        self.machines[node].life = Some(AgentRun { handover, intents, readers: BTreeMap::new(), phases });
         for other in 0..NODES {
             // The node learns who the members are before it takes its share.
             if let Some(phase) = self.phase(other).filter(|_| other != node) {
@@ -342,10 +342,10 @@ impl World {
         let all_active = lives().all(|life| life.phases.values().all(|(_, phase)| *phase == Phase::Active));
         all_active
             && (0..KEYS).all(|key| {
-                let acting = |life: &&Life| {
+                let acting = |life: &&AgentRun| {
                     life.handover.status(key).is_some_and(|status| status.activity == Activity::Acting)
                 };
-                let one: Vec<&Life> = lives().filter(acting).collect();
+                let one: Vec<&AgentRun> = lives().filter(acting).collect();
                 one.len() == 1
                     && one[0].handover.state(key).is_some_and(|(version, _)| {
                         let term = Version { sequence: 1, ..version };

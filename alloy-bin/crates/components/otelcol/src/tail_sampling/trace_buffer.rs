@@ -35,7 +35,7 @@ const STALL: Duration = Duration::from_millis(1500);
 const STALL_WAIT: Duration = Duration::from_secs(5);
 
 /// The traces of a component, and their way in and out.
-pub(crate) struct Desk {
+pub(crate) struct TraceBuffer {
     id: Arc<str>,
     state: Mutex<State>,
     /// The spans of all traces that are not done.
@@ -66,7 +66,7 @@ enum Phase {
     Closed,
 }
 
-impl Desk {
+impl TraceBuffer {
     /// Continues with the traces that the log has.
     pub(crate) fn open(context: &Context, settings: Settings, output: Output) -> anyhow::Result<Self> {
         let Settings { limits, policies, blocks, drops_pending, sharing } = settings;
@@ -83,7 +83,7 @@ impl Desk {
         if traces > 0 {
             tracing::info!(component_id = &*context.id, traces, "the log has traces without a decision");
         }
-        Ok(Desk {
+        Ok(TraceBuffer {
             complaints: Complaints::new(context.id.clone()),
             id: context.id.clone(),
             state: Mutex::new(State { sampler, phase: Phase::Open, output, blocks, drops_pending }),
@@ -269,7 +269,7 @@ impl Desk {
 }
 
 #[async_trait]
-impl Consumer<OtlpBatch> for Desk {
+impl Consumer<OtlpBatch> for TraceBuffer {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal != Signal::Traces {
             let output = self.state().output.clone();
@@ -314,7 +314,7 @@ impl Consumer<OtlpBatch> for Desk {
 }
 
 #[async_trait]
-impl Owner for Desk {
+impl Owner for TraceBuffer {
     fn take_moving(&self, owner: &dyn Fn(TraceId) -> Option<usize>) -> Vec<Moving> {
         self.with(|state, now, _| state.sampler.take_moving(now, owner))
     }
