@@ -87,9 +87,9 @@ mod tests {
         ] {
             let manager = ServiceManager(Some(connect(&name).expect("somebody listens")));
             manager.tell("READY=1");
-            let mut told = [0; 100];
-            let length = bound.expect("a free name").recv(&mut told).expect("a datagram");
-            assert_eq!(&told[..length], b"READY=1");
+            let mut received = [0; 100];
+            let length = bound.expect("a free name").recv(&mut received).expect("a datagram");
+            assert_eq!(&received[..length], b"READY=1");
         }
         assert!(connect(OsStr::new("/nowhere/at/all")).is_err());
     }

@@ -109,7 +109,7 @@ mod text;
 pub use text::{decode_text, decode_text_lossy};
 
 mod unsupported;
-pub use unsupported::{always, check_backoff, meaningless, only, positive, refused};
+pub use unsupported::{always, check_backoff, ignore_with_warning, only, positive, refused};
 
 mod suggest;
 pub use suggest::did_you_mean;
@@ -119,3 +119,6 @@ pub use known_elsewhere::{known_elsewhere, unknown_component};
 
 mod yaml;
 pub use yaml::from_yaml;
+
+// Released names.
+pub use unsupported::ignore_with_warning as meaningless;

@@ -8,7 +8,7 @@ use super::{Body, FromValue, Value};
 /// Accepts attributes and blocks of Alloy that have no effect here, such as the sizes of buffers
 /// that do not exist. Each one that is set causes a warning with the reason. An argument that would
 /// change what is collected or where it goes must be [`refused`].
-pub fn meaningless(body: &mut Body<'_>, arguments: &[(&str, &str)]) {
+pub fn ignore_with_warning(body: &mut Body<'_>, arguments: &[(&str, &str)]) {
     for (name, why) in arguments {
         body.ignored(name, why);
     }

@@ -50,9 +50,9 @@ struct Reader {
 impl Reader {
     fn take<E: Error>(&mut self) -> Result<(), E> {
         self.room.take().map_err(|error| {
-            let told = E::custom(&error);
+            let custom = E::custom(&error);
             self.full = Some(error);
-            told
+            custom
         })
     }
 }

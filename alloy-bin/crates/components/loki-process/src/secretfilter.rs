@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
 };
-use alloy_config::{Body, Decode, Value, meaningless};
+use alloy_config::{Body, Decode, Value, ignore_with_warning};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics};
 use alloy_go_compat::regex::go_regex;
@@ -42,7 +42,7 @@ struct Settings {
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         const LINEAR: &str = "the time for a line grows only with its length";
-        meaningless(
+        ignore_with_warning(
             body,
             &[("drop_on_timeout", LINEAR), ("label_timed_out", LINEAR), ("processing_timeout", LINEAR)],
         );

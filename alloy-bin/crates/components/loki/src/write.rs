@@ -54,7 +54,7 @@ impl AsRef<EndpointBlock> for EndpointArguments {
 
 impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[
                 ("max_backoff_retries", "lines are sent again until the endpoint has them"),
@@ -115,7 +115,7 @@ impl EndpointArguments {
             form: Form { splice: join, split, newer: None, with_points: None, weigh: plain_bytes },
         };
         let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
-        options.clearance = Some(Arc::new(context.ownership.tenures()));
+        options.clearance = Some(Arc::new(context.ownership.owner_fence()));
         Ok((options, tenant))
     }
 }

@@ -358,7 +358,7 @@ struct RegexpCache;
 impl Decode for RegexpCache {
     fn decode(body: &mut Body<'_>) -> Self {
         let why = "results are not cached";
-        alloy_config::meaningless(body, &[("cache_enabled", why), ("cache_max_num_entries", why)]);
+        alloy_config::ignore_with_warning(body, &[("cache_enabled", why), ("cache_max_num_entries", why)]);
         RegexpCache
     }
 }

@@ -36,7 +36,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
         let headers = "receivers do not pass on the headers of requests";
-        alloy_config::meaningless(body, &[("metadata_cardinality_limit", headers)]);
+        alloy_config::ignore_with_warning(body, &[("metadata_cardinality_limit", headers)]);
         alloy_config::refused(body, &[("metadata_keys", headers)]);
         let timeout: Duration = body.optional("timeout", Duration::from_millis(200));
         let sizes = Sizes {

@@ -41,7 +41,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
         let resync = "changes are watched, and after a lost connection all objects are listed again";
-        alloy_config::meaningless(body, &[("watch_sync_period", resync)]);
+        alloy_config::ignore_with_warning(body, &[("watch_sync_period", resync)]);
         let plan = Plan {
             rules: body.block_or_empty("extract", Rules::decode),
             excluded: body.block("exclude").unwrap_or_default(),

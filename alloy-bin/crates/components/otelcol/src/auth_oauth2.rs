@@ -2,7 +2,7 @@
 
 use super::authentication::Credentials;
 use crate::otlp::{ClientTls, DebugMetrics, Handler};
-use alloy_config::{Body, Decode, meaningless, only, refused};
+use alloy_config::{Body, Decode, ignore_with_warning, only, refused};
 use alloy_http::{self as http_client, OAuth2Options};
 
 /// The arguments of `otelcol.auth.oauth2`.
@@ -29,7 +29,7 @@ impl Decode for OAuth2 {
         let grant = "client_credentials".to_owned();
         only(body, "grant_type", grant, "only the grant type \"client_credentials\" is supported");
         let renewed = "tokens are renewed 10s before they expire";
-        meaningless(
+        ignore_with_warning(
             body,
             &[("timeout", "a request for a token takes at most 30s"), ("expiry_buffer", renewed)],
         );

@@ -35,7 +35,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
         let at_once = "a message is written before it is acknowledged";
-        alloy_config::meaningless(body, &[("flush_interval", at_once)]);
+        alloy_config::ignore_with_warning(body, &[("flush_interval", at_once)]);
         alloy_config::only(body, "format", "json".to_owned(), "only \"json\" is supported here");
         alloy_config::refused(
             body,

@@ -52,7 +52,7 @@ impl Decode for Arguments {
 impl Decode for Client {
     fn decode(body: &mut Body<'_>) -> Self {
         const KEPT: &str = "connections are kept, up to one for each request at a time";
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[
                 ("compression_params", "the level of compression is fixed"),

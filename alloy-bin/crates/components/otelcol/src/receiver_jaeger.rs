@@ -32,7 +32,7 @@ impl Decode for Http {
 /// Reads a block with an address for packets.
 fn packets(body: &mut Body<'_>, default: &str) -> String {
     const KERNEL: &str = "1000 packets can wait, and more in the kernel's buffer, up to net.core.rmem_max";
-    alloy_config::meaningless(
+    alloy_config::ignore_with_warning(
         body,
         &[
             ("queue_size", KERNEL),

@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Storage};
 use alloy_component::{Component, Context, ExportType};
-use alloy_config::{Body, Decode, meaningless};
+use alloy_config::{Body, Decode, ignore_with_warning};
 
 /// The arguments of `otelcol.storage.file`. None of them has an effect.
 #[derive(PartialEq)]
@@ -18,7 +18,7 @@ impl Decode for Arguments {
         const PLACE: &str = "queues and positions are below --storage.path, which must be on a volume that \
                              outlives the agent";
         const SYNCED: &str = "a queue is synced after sync_interval in the block wal of its exporter";
-        meaningless(
+        ignore_with_warning(
             body,
             &[
                 ("directory", PLACE),

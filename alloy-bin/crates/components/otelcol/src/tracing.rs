@@ -35,7 +35,7 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         body.unsupported(&["sampler"]);
         let own = "the agent's requests have no headers about its own spans";
-        alloy_config::meaningless(body, &[("send_traceparent", own)]);
+        alloy_config::ignore_with_warning(body, &[("send_traceparent", own)]);
         let fraction: f64 = body.optional("sampling_fraction", 0.1);
         if !(0.0..=1.0).contains(&fraction) {
             body.error_at("sampling_fraction", "a fraction is from 0 to 1".to_owned());

@@ -13,7 +13,7 @@ mod push;
 use std::time::Duration;
 
 use alloy_component::ProfilesReceiver;
-use alloy_config::{Body, Decode, meaningless};
+use alloy_config::{Body, Decode, ignore_with_warning};
 use alloy_server::{HttpBlock, Listen, PortBlock, PushReceiver};
 
 /// The arguments of the block.
@@ -27,7 +27,7 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        meaningless(
+        ignore_with_warning(
             body,
             &[
                 ("grpc", "profiles come over HTTP only, as in Alloy"),

@@ -22,7 +22,7 @@ pub struct Arguments {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[("max_cache_size", "profiles are few, so the rules run for each of them")],
         );

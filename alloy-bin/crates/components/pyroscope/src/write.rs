@@ -37,7 +37,7 @@ const IN_FLIGHT_BYTES: usize = 32 << 20;
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[("tracing", "the requests have no trace context; the component tracing records them as spans")],
         );
@@ -57,7 +57,7 @@ impl AsRef<EndpointBlock> for EndpointArguments {
 
 impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[
                 ("max_backoff_retries", "profiles are sent again until the endpoint has them"),

@@ -14,7 +14,7 @@ const WAIT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::fro
 /// A receiver of batches: the next component, or a component's log.
 ///
 /// # Contract
-/// 1. `Ok` means custody: the data of the batch is in a log's file, or was dropped on purpose (and counted).
+/// 1. `Ok` means that the batch is accepted: its data is in a log's file, or was dropped on purpose (and counted).
 /// 2. `Err` means that nothing of the batch was taken; the caller still has the batch and may offer
 ///    it again.
 /// 3. Batches of one lane are taken one after the other: the caller waits for the result of a batch
@@ -24,7 +24,7 @@ const WAIT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::fro
 ///    Cancelling `durable` is safe.
 #[async_trait]
 pub trait Consumer<B>: Send + Sync + 'static {
-    /// Takes the batch into custody, or returns the reason why not.
+    /// Accepts the batch, or returns the reason why not.
     async fn consume(&self, batch: &B) -> Result<(), ConsumeError>;
 
     /// Waits until everything taken so far is durable. A consumer that only passes batches on waits
@@ -54,7 +54,7 @@ pub trait Consumer<B>: Send + Sync + 'static {
     }
 
     /// Looks at lines that were taken before, perhaps by another agent: in the file, they stand
-    /// before the first batch that the source offers. This takes nothing into custody.
+    /// before the first batch that the source offers. This accepts no data.
     fn remember(&self, _earlier: &B) {}
 
     /// Sends everything taken so far without waiting for a full batch, and waits a short time for

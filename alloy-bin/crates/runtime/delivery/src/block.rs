@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
 use super::succession;
 use super::unowned::Unowned;
-use alloy_config::{Body, ByteSize, Decode, Secret, always, check_backoff, meaningless};
+use alloy_config::{Body, ByteSize, Decode, Secret, always, check_backoff, ignore_with_warning};
 use alloy_http::{HttpClientOptions, checked_url, parse_url};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
@@ -212,7 +212,7 @@ impl Decode for WalBlock {
     fn decode(body: &mut Body<'_>) -> Self {
         const FREED: &str = "the log is freed as soon as the endpoint has the data";
         const AT_ONCE: &str = "the log is read as it is written";
-        meaningless(
+        ignore_with_warning(
             body,
             &[
                 ("drain_timeout", "what is not sent when the agent stops stays in the log"),

@@ -11,7 +11,7 @@ use super::answer::Obstacle;
 use super::apart::Apart;
 use super::backoff::Backoff;
 use super::client::{Client, Outcome};
-use super::custody::{Custody, now_ms};
+use super::endpoint_log::{EndpointLog, now_ms};
 use super::lane::{Lane, Pending};
 use super::metrics::add;
 use super::options::{Form, Options};
@@ -42,7 +42,7 @@ const UNCLEAR_TRIES_OF_PART: u32 = 3;
 
 /// The state that all lanes of one endpoint share.
 pub(super) struct Delivery {
-    pub(super) custody: Arc<Custody>,
+    pub(super) endpoint_log: Arc<EndpointLog>,
     pub(super) client: Arc<Client>,
     pub(super) options: Arc<Options>,
     pub(super) tenants: Tenants,
@@ -123,13 +123,13 @@ impl Delivery {
     fn give_up(&self, batch: &[Pending], refused: &Refused) {
         let written = refused.written.min(items(batch));
         let items = items(batch) - written;
-        let figures = self.custody.figures();
+        let figures = self.endpoint_log.figures();
         add(&figures.sent_items, written);
         figures.rejected(items, refused.reason);
         if written == 0 {
             add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
         }
-        if self.custody.rejection_said.is_due() {
+        if self.endpoint_log.rejection_said.is_due() {
             tracing::warn!(
                 endpoint = self.options.endpoint.name,
                 items,
@@ -143,7 +143,7 @@ impl Delivery {
     }
 
     fn all_done(&self, batch: &[Pending]) {
-        batch.iter().for_each(|pending| done(pending, &self.custody, self.options.clearance.as_deref()));
+        batch.iter().for_each(|pending| done(pending, &self.endpoint_log, self.options.clearance.as_deref()));
     }
 
     /// Removes the records that are too old to be sent.
@@ -155,8 +155,8 @@ impl Delivery {
             // Records without items, such as metadata, have no age.
             let is_fresh = pending.piece.items == 0 || pending.piece.newest_ms >= oldest_ms;
             if !is_fresh {
-                add(&self.custody.figures().expired_items, pending.piece.items.into());
-                done(pending, &self.custody, self.options.clearance.as_deref());
+                add(&self.endpoint_log.figures().expired_items, pending.piece.items.into());
+                done(pending, &self.endpoint_log, self.options.clearance.as_deref());
             }
             is_fresh
         });
@@ -165,7 +165,7 @@ impl Delivery {
     /// Removes the records of a whole request that this node may not send at this moment.
     async fn clear(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
         if let (Extent::Whole(lane), Some(clearance)) = (extent, self.options.clearance.as_deref()) {
-            let cleared = lane.clear(std::mem::take(batch), clearance, &self.custody);
+            let cleared = lane.clear(std::mem::take(batch), clearance, &self.endpoint_log);
             *batch = self.closing.run_until_cancelled(cleared).await.ok_or(Unsent::Closing)?;
         }
         Ok(())
@@ -174,7 +174,7 @@ impl Delivery {
     /// Sends the records as one request until it is taken or permanently refused. Records that
     /// become too old in the meantime are removed, and so are those whose file gets another owner.
     async fn send(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
-        let (figures, options) = (self.custody.figures(), &*self.options);
+        let (figures, options) = (self.endpoint_log.figures(), &*self.options);
         let sent_items_before = figures.sent_items.load(Ordering::Relaxed);
         let mut backoff = Backoff::new(options.retry);
         let mut ready: Option<(usize, Request)> = None;
@@ -198,7 +198,7 @@ impl Delivery {
                 }
             };
             let (tenant, lane) = (batch[0].piece.tenant.clone(), batch[0].piece.lane);
-            self.custody.noted().await;
+            self.endpoint_log.noted().await;
             let started = Instant::now();
             let post =
                 self.client.post(request.body.clone(), request.newer.as_ref(), tenant.as_deref(), lane);
@@ -222,7 +222,7 @@ impl Delivery {
                     self.taken(batch, written, rejected);
                     add(&figures.sent_bytes, request.body.len() as u64);
                     figures.request_bytes.observe(Duration::from_secs(request.body.len() as u64));
-                    self.custody.note().await;
+                    self.endpoint_log.note().await;
                     return Ok(());
                 }
                 // Receivers of the older protocol may answer 400 to a request that they cannot
@@ -315,12 +315,12 @@ impl Delivery {
     /// Counts and acknowledges the records that the endpoint has taken. `rejected` is the number of
     /// items that it will never take, with its reason.
     fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<(u64, String)>) {
-        let (figures, items) = (self.custody.figures(), items(batch));
+        let (figures, items) = (self.endpoint_log.figures(), items(batch));
         let partial = rejected.as_ref().map_or(0, |(count, _)| (*count).min(items));
         let written = written.unwrap_or(items - partial).min(items);
         let reason = if partial > 0 { Rejection::Partial } else { Rejection::Other };
         if let Some((_, why)) = &rejected
-            && self.custody.rejection_said.is_due()
+            && self.endpoint_log.rejection_said.is_due()
         {
             tracing::warn!(
                 endpoint = self.options.endpoint.name,
@@ -342,11 +342,11 @@ impl Delivery {
 
     fn takes_newer(&self) -> bool {
         self.options.endpoint.newer_headers.is_some()
-            && !self.custody.figures().newer_refused.load(Ordering::Relaxed)
+            && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
     }
 
     fn refuses_newer(&self, why: &str) {
-        if !self.custody.figures().newer_refused.swap(true, Ordering::Relaxed) {
+        if !self.endpoint_log.figures().newer_refused.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 endpoint = self.options.endpoint.name,
                 why,
@@ -357,9 +357,9 @@ impl Delivery {
 }
 
 /// Acknowledges the record, or a part of it: there is nothing more to do for it.
-pub(super) fn done(pending: &Pending, custody: &Custody, clearance: Option<&dyn Clearance>) {
+pub(super) fn done(pending: &Pending, endpoint_log: &EndpointLog, clearance: Option<&dyn Clearance>) {
     if let Some(position) = pending.position {
-        acknowledge(position, &pending.piece, custody, clearance);
+        acknowledge(position, &pending.piece, endpoint_log, clearance);
     }
 }
 
@@ -367,10 +367,10 @@ pub(super) fn done(pending: &Pending, custody: &Custody, clearance: Option<&dyn 
 pub(super) fn acknowledge(
     position: u64,
     piece: &Piece,
-    custody: &Custody,
+    endpoint_log: &EndpointLog,
     clearance: Option<&dyn Clearance>,
 ) {
-    custody.acknowledge(position);
+    endpoint_log.acknowledge(position);
     if let (Some(clearance), Some(origin)) = (clearance, &piece.origin) {
         clearance.delivered(origin);
     }

@@ -140,8 +140,8 @@ impl<X> Group<X> {
             tasks.spawn(async move {
                 let outbox = &reporter.outboxes[index];
                 let mut endpoint = outbox.sender.standing().subscribe();
-                let mut disk = outbox.custody.disk_trouble();
-                let mut refusal = outbox.custody.refusal();
+                let mut disk = outbox.endpoint_log.disk_trouble();
+                let mut refusal = outbox.endpoint_log.refusal();
                 let mut gone = outbox.logs.order.gone.subscribe();
                 while let Ok(()) = tokio::select! {
                     changed = endpoint.changed() => changed,

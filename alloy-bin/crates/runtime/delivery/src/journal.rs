@@ -13,7 +13,7 @@ use alloy_wal::{Item, Position};
 use anyhow::Context as _;
 use bytes::Bytes;
 
-use super::custody::{Custody, first_group};
+use super::endpoint_log::{EndpointLog, first_group};
 use super::keeper::Round;
 use super::{Error, LogLimits, Piece, open_logs};
 use alloy_formats::telemetry::Page;
@@ -23,7 +23,7 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A log of records that a component reads only after a restart.
 pub struct Journal {
-    custody: Arc<Custody>,
+    endpoint_log: Arc<EndpointLog>,
     /// The records that are not released: the position after each, and whether it is still needed.
     kept: Mutex<VecDeque<(Position, Weak<dyn Any + Send + Sync>)>>,
 }
@@ -54,13 +54,13 @@ impl Journal {
     /// Opens or creates the log in a directory, and passes the records that were not released to `found`, in their
     /// order. `name` is the name in messages.
     pub fn open(directory: &Path, name: &str, mut found: impl FnMut(StoredRecord)) -> anyhow::Result<Self> {
-        let custody = Arc::new(Custody::open(directory, name, &LogLimits::default(), None)?);
-        open_logs::note(directory, Arc::downgrade(&custody));
-        let journal = Journal { custody, kept: Mutex::default() };
-        let mut position = journal.custody.next_to_send(0);
+        let endpoint_log = Arc::new(EndpointLog::open(directory, name, &LogLimits::default(), None)?);
+        open_logs::note(directory, Arc::downgrade(&endpoint_log));
+        let journal = Journal { endpoint_log, kept: Mutex::default() };
+        let mut position = journal.endpoint_log.next_to_send(0);
         loop {
             let of = || format!("cannot read the log {}", directory.display());
-            let items = journal.custody.read_now(position).with_context(of)?;
+            let items = journal.endpoint_log.read_now(position).with_context(of)?;
             let Some(last) = items.last() else { return Ok(journal) };
             position = last.next();
             for item in items {
@@ -72,13 +72,13 @@ impl Journal {
                             let piece = Piece { body: Bytes::copy_from_slice(&piece.body), ..piece };
                             found(StoredRecord { piece, end, hold: journal.keep(end) });
                         }
-                        None => journal.custody.undecodable(
+                        None => journal.endpoint_log.undecodable(
                             record.position,
                             1,
                             "a record was written by another version; dropped",
                         ),
                     },
-                    Item::Gap(gap) => journal.custody.lost(gap),
+                    Item::Gap(gap) => journal.endpoint_log.lost(gap),
                 }
             }
         }
@@ -93,7 +93,7 @@ impl Journal {
         let mut rest = pieces;
         loop {
             let (group, behind) = rest.split_at(first_group(rest, Journal::PIECE_BYTES_MAX).min(rest.len()));
-            let (end, round) = self.custody.append(group)?;
+            let (end, round) = self.endpoint_log.append(group)?;
             // Positions of records that the disk did not take are used again.
             while kept.back().is_some_and(|(last, _)| *last > end - group.len() as u64) {
                 kept.pop_back();
@@ -108,7 +108,7 @@ impl Journal {
 
     /// Waits until the records are in the log's file. After an error they are not in the log.
     pub async fn written(&self, staged: &Staged) -> Result<(), Error> {
-        self.custody.written(staged.end, &staged.round).await
+        self.endpoint_log.written(staged.end, &staged.round).await
     }
 
     /// Releases the first records, up to the first one that is still needed.
@@ -117,13 +117,13 @@ impl Journal {
         let mut end = None;
         while let Some((next, hold)) = kept.front()
             && hold.strong_count() == 0
-            && *next <= self.custody.written_end()
+            && *next <= self.endpoint_log.written_end()
         {
             end = Some(*next);
             kept.pop_front();
         }
         if let Some(end) = end {
-            self.custody.acknowledge_all(0..end);
+            self.endpoint_log.acknowledge_all(0..end);
         }
     }
 
@@ -136,7 +136,7 @@ impl Journal {
 
     /// Waits until everything that was written before the call is synced to the device.
     pub async fn durable(&self) {
-        self.custody.durable().await;
+        self.endpoint_log.durable().await;
     }
 
     /// Releases what is no longer needed, and ends the work on the log. It can be opened again afterwards.
@@ -144,19 +144,19 @@ impl Journal {
         let last = self.kept.lock().unwrap_or_else(PoisonError::into_inner).back().map(|(end, _)| *end);
         if let Some(last) = last.and_then(|end| end.checked_sub(1)) {
             // The last records may still be on their way to the disk.
-            let _ = tokio::time::timeout(CLOSE_PATIENCE, self.custody.written_behind(last)).await;
+            let _ = tokio::time::timeout(CLOSE_PATIENCE, self.endpoint_log.written_behind(last)).await;
         }
         self.release();
-        self.custody.close().await;
+        self.endpoint_log.close().await;
     }
 
     /// Returns the reason why the log cannot be written, or `None` if it can.
     pub fn trouble(&self) -> Option<String> {
-        self.custody.disk_trouble().borrow().clone()
+        self.endpoint_log.disk_trouble().borrow().clone()
     }
 
     /// Writes the metrics of the log.
     pub fn collect(&self, page: &mut Page) {
-        self.custody.collect(self.custody.state(), page, &[]);
+        self.endpoint_log.collect(self.endpoint_log.state(), page, &[]);
     }
 }

@@ -15,7 +15,7 @@ use alloy_wal::{Fill, Log, Position, Wal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::custody::now_ms;
+use super::endpoint_log::now_ms;
 
 /// The interval for saving the cursor, and for freeing and preparing segments. After power loss, at
 /// most the data that was acknowledged within this time is delivered twice; after `kill -9`, the

@@ -9,8 +9,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::apart::Patience;
-use super::custody::Custody;
 use super::delivery::{Delivery, done};
+use super::endpoint_log::EndpointLog;
 use super::options::Options;
 use super::{Clear, Clearance, Piece};
 
@@ -61,7 +61,7 @@ impl Lane {
         &self,
         batch: Vec<Pending>,
         clearance: &dyn Clearance,
-        custody: &Custody,
+        endpoint_log: &EndpointLog,
     ) -> Vec<Pending> {
         // All questions are announced at once, so that the answers arrive together.
         let origins = batch.iter().filter_map(|pending| pending.piece.origin.as_ref());
@@ -78,7 +78,7 @@ impl Lane {
             let Some(pending) = rest.pop_front() else { break };
             match clear {
                 Clear::Send => cleared.push(pending),
-                Clear::Drop => done(&pending, custody, Some(clearance)),
+                Clear::Drop => done(&pending, endpoint_log, Some(clearance)),
             }
         }
         let mut queue = self.queue.lock().expect("no code panics while holding it");

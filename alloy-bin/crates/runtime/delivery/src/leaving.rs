@@ -63,13 +63,13 @@ impl Leaving<'_> {
     /// Hands the undelivered records to other members, until none stays or the time is over.
     pub(super) async fn hand_over(&self) {
         let deadline = self.deadline.max(Instant::now() + HAND_OVER_TIME_MIN);
-        for log in self.logs.all().iter().rev().filter(|log| !log.custody.is_empty()) {
+        for log in self.logs.all().iter().rev().filter(|log| !log.endpoint_log.is_empty()) {
             let mut transfer = Transfer::new(self, log);
             if timeout_at(deadline, transfer.run()).await.is_err() && transfer.refusal.is_empty() {
                 transfer.refusal = "the time is over (--cluster.leave-timeout)".to_owned();
             }
             let Transfer { handed: records, adopter, refusal: reason, .. } = transfer;
-            let (endpoint, left) = (log.name(), log.custody.state().lag_records);
+            let (endpoint, left) = (log.name(), log.endpoint_log.state().lag_records);
             if records > 0 {
                 tracing::info!(
                     endpoint,
@@ -131,24 +131,24 @@ impl<'a> Transfer<'a> {
             for (position, (_, piece)) in positions.into_iter().zip(&parcel.records) {
                 self.log.finish(position, piece);
             }
-            self.log.custody.note().await;
+            self.log.endpoint_log.note().await;
         }
     }
 
     /// Returns the next records with their positions. None are left if the result is empty.
     async fn next_parcel(&mut self) -> (Vec<Position>, Parcel) {
-        let custody = &self.log.custody;
+        let endpoint_log = &self.log.endpoint_log;
         let (from, tenant) = (self.leaving.member.clone(), self.log.tenant().map(Into::into));
         let mut parcel = Parcel { log: self.id, from, tenant, records: Vec::new() };
         let (mut positions, mut bytes) = (Vec::new(), 0);
         while let Some(record) = self.next_record().await {
             let is_full =
-                bytes + record.payload.len() > PARCEL_BYTES || !custody.is_in_window(record.position);
+                bytes + record.payload.len() > PARCEL_BYTES || !endpoint_log.is_in_window(record.position);
             if is_full && !positions.is_empty() {
                 self.read.push_front(record);
                 break;
             }
-            let Some(mut piece) = custody.piece(&record).await else { continue };
+            let Some(mut piece) = endpoint_log.piece(&record).await else { continue };
             if let Some((points, Refers::Base(base))) = Piece::decode(&record.payload) {
                 piece.series = Some(Series { fingerprint: base.into(), points: points.body });
             }
@@ -164,18 +164,18 @@ impl<'a> Transfer<'a> {
     }
 
     async fn next_record(&mut self) -> Option<Record> {
-        let custody = &self.log.custody;
+        let endpoint_log = &self.log.endpoint_log;
         while self.read.is_empty() {
-            self.next = custody.next_to_send(self.next);
-            if self.next >= custody.written_end() {
+            self.next = endpoint_log.next_to_send(self.next);
+            if self.next >= endpoint_log.written_end() {
                 return None;
             }
-            for item in custody.read(self.next).await {
+            for item in endpoint_log.read(self.next).await {
                 self.next = item.next();
                 match item {
-                    Item::Record(record) if custody.is_delivered(record.position) => {}
+                    Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
                     Item::Record(record) => self.read.push_back(record),
-                    Item::Gap(gap) => custody.lost(gap),
+                    Item::Gap(gap) => endpoint_log.lost(gap),
                 }
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! | file | what |
 //! | --- | --- |
-//! | `custody.rs` | the log of one endpoint |
+//! | `endpoint_log.rs` | the log of one endpoint |
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
@@ -14,7 +14,7 @@
 //! | `delivery.rs`, `backoff.rs` | sends a batch of records until each is taken or refused; the back-off |
 //! | `request.rs` | joins records into the body of a request |
 //! | `clearance.rs` | the question whether this node has to send the lines of a shared file |
-//! | `tenures.rs` | the answer to that question, from the ownership module |
+//! | `owner_fence.rs` | the answer to that question, from the ownership module |
 //! | `apart.rs` | splits a request that is refused for its content: which parts are sent alone, and how many |
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
@@ -34,8 +34,8 @@
 //! | `sink.rs` | the shell of the components that deliver data |
 //!
 //! ```text
-//! component -- accept --> custody --> [ log on disk ] --> sender --> lane 0 --> POST
-//!                                                              \--> lane 1 --> POST
+//! component -- accept --> [ log on disk ] --> sender --> lane 0 --> POST
+//!                                                  \--> lane 1 --> POST
 //! ```
 //!
 //! Invariant: in the agent, only this crate and `alloy tools wal` use the crate `alloy_wal`.
@@ -49,8 +49,8 @@ mod block;
 mod budget;
 mod clearance;
 mod client;
-mod custody;
 mod delivery;
+mod endpoint_log;
 mod flush_limit;
 mod group;
 mod journal;
@@ -64,6 +64,7 @@ mod options;
 mod order;
 #[cfg(feature = "otelcol")]
 mod otlp;
+mod owner_fence;
 mod parcel;
 mod record;
 mod rejection;
@@ -73,7 +74,6 @@ mod sink;
 mod standing;
 mod succession;
 mod tenants;
-mod tenures;
 mod unowned;
 
 use std::path::Path;
@@ -108,7 +108,7 @@ pub use unowned::{Unowned, UnownedLogs};
 // Released names.
 pub use journal::StoredRecord as Found;
 
-use custody::Custody;
+use endpoint_log::EndpointLog;
 use leaving::Leaving;
 use logs::Logs;
 use sender::Sender;
@@ -148,7 +148,7 @@ const AWAY_PATIENCE: Duration = Duration::from_millis(500);
 /// One endpoint with its log. Cheap to clone.
 #[derive(Clone)]
 pub struct Outbox {
-    custody: Arc<Custody>,
+    endpoint_log: Arc<EndpointLog>,
     sender: Arc<Sender>,
     logs: Arc<Logs>,
     /// The means to hand the logs to other members, in a cluster.
@@ -162,11 +162,12 @@ impl Outbox {
     pub fn open(options: Options) -> anyhow::Result<Self> {
         let options = Arc::new(options);
         let with_points = options.batching.form.with_points;
-        let custody = Custody::open(&options.directory, &options.endpoint.name, &options.log, with_points)?;
-        let custody = Arc::new(custody);
-        open_logs::note(&options.directory, Arc::downgrade(&custody));
-        let logs = Arc::new(Logs::open(Sender::new(custody.clone(), options))?);
-        Ok(Outbox { custody, sender: logs.own.clone(), logs, cluster: Arc::default() })
+        let endpoint_log =
+            EndpointLog::open(&options.directory, &options.endpoint.name, &options.log, with_points)?;
+        let endpoint_log = Arc::new(endpoint_log);
+        open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
+        let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options))?);
+        Ok(Outbox { endpoint_log, sender: logs.own.clone(), logs, cluster: Arc::default() })
     }
 
     /// Connects the endpoint to those of the other members that have the same `name`, if there is a cluster. What is
@@ -187,15 +188,15 @@ impl Outbox {
     /// refused, it is counted as refused and the result is still `Ok`.
     pub async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
         if let Some(error) = self.logs.lack_of_room().map(Error::Full) {
-            self.custody.refused(pieces.iter().map(|piece| u64::from(piece.items)).sum(), &error);
+            self.endpoint_log.refused(pieces.iter().map(|piece| u64::from(piece.items)).sum(), &error);
             return Err(error);
         }
-        let Some(clearance) = self.sender.clearance() else { return self.custody.accept(pieces).await };
+        let Some(clearance) = self.sender.clearance() else { return self.endpoint_log.accept(pieces).await };
         let origins = || pieces.iter().filter_map(|piece| piece.origin.as_ref());
         // This comes before the write: a record in the log may be delivered before this task
         // continues.
         origins().for_each(|origin| clearance.accepted(origin));
-        let accepted = self.custody.accept(pieces).await;
+        let accepted = self.endpoint_log.accept(pieces).await;
         if accepted.is_err() {
             origins().for_each(|origin| clearance.withdrawn(origin));
         }
@@ -212,7 +213,7 @@ impl Outbox {
         let bytes_max = self.sender.options.log.batch_bytes();
         let mut rest = pieces;
         while !rest.is_empty() {
-            let (group, behind) = rest.split_at(custody::first_group(rest, bytes_max));
+            let (group, behind) = rest.split_at(endpoint_log::first_group(rest, bytes_max));
             rest = behind;
             if let [piece] = group
                 && piece.body.len() > bytes_max
@@ -241,7 +242,7 @@ impl Outbox {
 
     /// Waits until everything that was accepted before the call is synced to the device.
     pub async fn durable(&self) {
-        self.custody.durable().await;
+        self.endpoint_log.durable().await;
     }
 
     /// Sends the records in the log without waiting for requests to fill up, until they are
@@ -337,13 +338,13 @@ impl Outbox {
 
     /// The counters of this endpoint.
     pub fn figures(&self) -> &EndpointMetrics {
-        self.custody.figures()
+        self.endpoint_log.figures()
     }
 
     /// Writes the metrics of the log, whether its disk can be written, and whether the endpoint
     /// refuses everything.
     pub fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
-        self.custody.collect(self.log(), page, labels);
+        self.endpoint_log.collect(self.log(), page, labels);
         self.sender.standing().collect(page, labels);
         self.logs.order.collect(&self.logs, page, labels);
     }
@@ -364,7 +365,7 @@ impl Outbox {
 
     /// The problems that an operator has to look at; `None` if there are none.
     fn trouble(&self) -> Option<String> {
-        let disk = self.custody.disk_trouble().borrow().clone();
+        let disk = self.endpoint_log.disk_trouble().borrow().clone();
         let disk = disk.map(|error| format!("the log cannot be written, new data is refused: {error}"));
         let endpoint = self.sender.standing().trouble();
         let endpoint = endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the log"));
@@ -374,7 +375,7 @@ impl Outbox {
 
     /// An outage that may end by itself, of the endpoint or of a full log; `None` if there is none.
     fn delay(&self) -> Option<String> {
-        let refusal = self.custody.refusal().borrow().clone();
+        let refusal = self.endpoint_log.refusal().borrow().clone();
         let refusal = refusal.map(|(_, reason)| format!("new data is refused: {reason}"));
         let outage = self.sender.standing().delay();
         let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the log"));

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
-use super::custody::Custody;
+use super::endpoint_log::EndpointLog;
 use super::order::Order;
 use super::parcel::Parcel;
 use super::sender::{Sender, Sending};
@@ -75,9 +75,9 @@ impl Logs {
 
     /// Returns the sums of all logs.
     pub(super) fn state(&self) -> LogState {
-        let mut sum = self.own.custody.state();
+        let mut sum = self.own.endpoint_log.state();
         for log in self.adopted().iter() {
-            let state = log.custody.state();
+            let state = log.endpoint_log.state();
             sum.lag_records += state.lag_records;
             sum.lag_bytes += state.lag_bytes;
             sum.lag = sum.lag.max(state.lag);
@@ -123,7 +123,7 @@ impl Logs {
             }
             let mut sending = self.sending.lock().await;
             let Some(sending) = &mut *sending else { continue };
-            while let Some(index) = sending.iter().position(|sending| sending.log.custody.is_empty()) {
+            while let Some(index) = sending.iter().position(|sending| sending.log.endpoint_log.is_empty()) {
                 let log = sending.swap_remove(index).finish(Instant::now()).await;
                 self.close_adopted(log).await;
             }
@@ -136,13 +136,13 @@ impl Logs {
         for log in self.all().into_iter().skip(1) {
             self.close_adopted(log).await;
         }
-        self.own.custody.close().await;
+        self.own.endpoint_log.close().await;
     }
 
     /// Closes an adopted log, and removes it if it is delivered.
     async fn close_adopted(&self, log: Arc<Sender>) {
-        log.custody.close().await;
-        if !log.custody.is_empty() {
+        log.endpoint_log.close().await;
+        if !log.endpoint_log.is_empty() {
             return;
         }
         self.adopted().retain(|other| !Arc::ptr_eq(other, &log));
@@ -178,14 +178,16 @@ impl Logs {
                 log
             }
         };
-        log.custody.accept_stamped(&parcel.records_for(self.own.tenant())).await?;
-        tokio::time::timeout(SYNC_PATIENCE, log.custody.durable()).await.context("its disk does not sync")?;
+        log.endpoint_log.accept_stamped(&parcel.records_for(self.own.tenant())).await?;
+        tokio::time::timeout(SYNC_PATIENCE, log.endpoint_log.durable())
+            .await
+            .context("its disk does not sync")?;
         self.order.announce().await;
         Ok(())
     }
 
     fn check_room(&self, parcel: &Parcel, is_new: bool) -> anyhow::Result<()> {
-        if let Some(trouble) = self.own.custody.disk_trouble().borrow().as_ref() {
+        if let Some(trouble) = self.own.endpoint_log.disk_trouble().borrow().as_ref() {
             anyhow::bail!("its log cannot be written: {trouble}");
         }
         ensure!(!is_new || self.adopted().len() < ADOPTED_MAX, "it has adopted {ADOPTED_MAX} logs already");
@@ -212,11 +214,11 @@ impl Recipient for Logs {
 fn open_adopted(own: &Sender, directory: PathBuf) -> anyhow::Result<Arc<Sender>> {
     let mut options = Options { directory, ..Options::clone(&own.options) };
     // The leaving member waits for each sync.
-    let max_bytes = Some(own.custody.state().limit_bytes);
+    let max_bytes = Some(own.endpoint_log.state().limit_bytes);
     options.log = LogLimits { max_bytes, sync_interval: Duration::ZERO, ..options.log };
     options.batching.in_flight_bytes = options.batching.in_flight_bytes.min(IN_FLIGHT_BYTES);
     options.batching.deadline = options.batching.deadline.min(DEADLINE);
-    let log = own.adopted(Custody::open_adopted(&options, &own.custody)?, options);
+    let log = own.adopted(EndpointLog::open_adopted(&options, &own.endpoint_log)?, options);
     log.gate.expect_other_logs();
     Ok(Arc::new(log))
 }

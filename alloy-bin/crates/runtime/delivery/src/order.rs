@@ -62,11 +62,11 @@ impl Order {
 
     /// Counts the endpoint's own log as behind until the records that it has now are delivered.
     pub(super) fn fall_behind(&self, own: &Sender) {
-        self.behind_until.fetch_max(own.custody.written_end(), Ordering::Relaxed);
+        self.behind_until.fetch_max(own.endpoint_log.written_end(), Ordering::Relaxed);
     }
 
     pub(super) fn is_behind(&self, own: &Sender) -> bool {
-        own.custody.next_to_send(0) < self.behind_until.load(Ordering::Relaxed)
+        own.endpoint_log.next_to_send(0) < self.behind_until.load(Ordering::Relaxed)
     }
 
     /// Waits until the gates and the other members know the records that the logs have now. Calls at the same time
@@ -100,7 +100,7 @@ impl Order {
     /// Tells each gate about the other logs, and the other members about all. Returns true if a log has records.
     async fn report(&self, logs: &Logs) -> bool {
         let own = &logs.own;
-        let state = own.custody.state();
+        let state = own.endpoint_log.state();
         // Held records are released on all members at once, so each has to know which ones the others hold.
         let is_late = own.gate.is_holding() || state.lag > own.options.batching.deadline + LAG_MAX;
         if is_late || own.standing().is_away() {
@@ -125,7 +125,7 @@ impl Order {
         let records = backlogs.iter().map(|backlog| backlog.records()).sum();
         if let Some(destination) = self.destination.get() {
             let delivered =
-                if records == 0 { 0 } else { all.iter().map(|log| log.custody.next_to_send(0)).sum() };
+                if records == 0 { 0 } else { all.iter().map(|log| log.endpoint_log.next_to_send(0)).sum() };
             let lanes = backlogs.iter().flat_map(|backlog| backlog.keys());
             destination.set_backlog(Backlog::new(lanes, records, delivered));
         }
@@ -137,7 +137,7 @@ impl Order {
         let Some(destination) = self.destination.get() else { return };
         let mut statuses = Vec::new();
         loop {
-            let has_sent = logs.own.custody.figures().sent_items.load(Ordering::Relaxed) > 0;
+            let has_sent = logs.own.endpoint_log.figures().sent_items.load(Ordering::Relaxed) > 0;
             destination.tick(has_sent && !logs.own.standing().is_away());
             let before = std::mem::replace(&mut statuses, destination.statuses());
             log_changes(logs.own.name(), &before, &statuses);
@@ -164,7 +164,7 @@ impl Order {
         }
         let all = logs.all();
         let held: usize = all.iter().map(|log| log.gate.held_records()).sum();
-        let adopted: u64 = all[1..].iter().map(|log| log.custody.state().lag_records).sum();
+        let adopted: u64 = all[1..].iter().map(|log| log.endpoint_log.state().lag_records).sum();
         let gone: u64 = self.gone.borrow().iter().map(|status| status.records).sum();
         page.labelled(labels, |page| {
             write_metrics! { page,

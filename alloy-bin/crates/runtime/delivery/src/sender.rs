@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Client, TENANT};
-use super::custody::Custody;
 use super::delivery::{self, Delivery};
+use super::endpoint_log::EndpointLog;
 use super::lane::{Lane, Pending};
 use super::order::{Gate, Index};
 use super::standing::Standing;
@@ -38,7 +38,7 @@ const HELD_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Reads one log, sends its records and acknowledges them.
 pub(super) struct Sender {
-    pub(super) custody: Arc<Custody>,
+    pub(super) endpoint_log: Arc<EndpointLog>,
     pub(super) options: Arc<Options>,
     /// True if the log has the records of a member that has left.
     pub(super) is_adopted: bool,
@@ -61,27 +61,27 @@ pub(super) struct Sending {
 }
 
 impl Sender {
-    pub(super) fn new(custody: Arc<Custody>, options: Arc<Options>) -> Self {
+    pub(super) fn new(endpoint_log: Arc<EndpointLog>, options: Arc<Options>) -> Self {
         let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
-        Sender::with_client(custody, options, Arc::new(client))
+        Sender::with_client(endpoint_log, options, Arc::new(client))
     }
 
     /// Creates the sender of an adopted log, which uses the connections of this one.
-    pub(super) fn adopted(&self, custody: Custody, options: Options) -> Self {
+    pub(super) fn adopted(&self, endpoint_log: EndpointLog, options: Options) -> Self {
         let client = self.delivery.client.clone();
-        Sender { is_adopted: true, ..Sender::with_client(Arc::new(custody), Arc::new(options), client) }
+        Sender { is_adopted: true, ..Sender::with_client(Arc::new(endpoint_log), Arc::new(options), client) }
     }
 
-    fn with_client(custody: Arc<Custody>, options: Arc<Options>, client: Arc<Client>) -> Self {
+    fn with_client(endpoint_log: Arc<EndpointLog>, options: Arc<Options>, client: Arc<Client>) -> Self {
         let delivery = Delivery {
-            custody: custody.clone(),
+            endpoint_log: endpoint_log.clone(),
             client,
             options: options.clone(),
             tenants: Tenants::default(),
             closing: CancellationToken::new(),
         };
         Sender {
-            custody,
+            endpoint_log,
             is_adopted: false,
             gate: Gate::default(),
             index: AsyncMutex::default(),
@@ -117,7 +117,7 @@ impl Sender {
 
     pub(super) fn wants_newer(&self) -> bool {
         self.options.endpoint.newer_headers.is_some()
-            && !self.custody.figures().newer_refused.load(Ordering::Relaxed)
+            && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
     }
 
     /// Starts to send.
@@ -138,14 +138,14 @@ impl Sender {
         self.hurrying.fetch_add(1, Ordering::Relaxed);
         self.hurry.notify_one();
         self.lanes.iter().for_each(Lane::wake);
-        let delivered = tokio::time::timeout(patience, self.custody.delivered()).await;
+        let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
         self.hurrying.fetch_sub(1, Ordering::Relaxed);
         delivered.is_ok()
     }
 
     /// Acknowledges a record that another member sends.
     pub(super) fn finish(&self, position: Position, piece: &Piece) {
-        delivery::acknowledge(position, piece, &self.custody, self.clearance());
+        delivery::acknowledge(position, piece, &self.endpoint_log, self.clearance());
     }
 }
 
@@ -189,7 +189,7 @@ impl<'a> Reader<'a> {
 
     /// Reads forever.
     async fn run(mut self) {
-        let Sender { custody, gate, .. } = self.log;
+        let Sender { endpoint_log, gate, .. } = self.log;
         while !gate.is_ready() {
             tokio::time::sleep(HELD_INTERVAL).await;
         }
@@ -199,23 +199,23 @@ impl<'a> Reader<'a> {
                 self.read_again(&gate.release()).await;
                 checked = Instant::now();
             }
-            next = custody.next_to_send(next);
-            if !custody.is_in_window(next) {
+            next = endpoint_log.next_to_send(next);
+            if !endpoint_log.is_in_window(next) {
                 tokio::time::sleep(HELD_INTERVAL).await;
                 continue;
             }
-            let items = custody.read(next).await;
+            let items = endpoint_log.read(next).await;
             if items.is_empty() {
                 self.wait_for(next).await;
             }
             for item in items {
                 let end = item.next();
-                if !custody.is_in_window(end - 1) && custody.next_to_send(0) < next {
+                if !endpoint_log.is_in_window(end - 1) && endpoint_log.next_to_send(0) < next {
                     tokio::time::sleep(HELD_INTERVAL).await;
                     break;
                 }
                 match item {
-                    Item::Record(record) if custody.is_delivered(record.position) => {}
+                    Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
                     Item::Record(record) => {
                         let lane = record::lane(&record.payload).unwrap_or_default();
                         if gate.passes(lane, record.position, record.stamp_ms, self.last[self.index_of(lane)])
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
                             self.push(record).await;
                         }
                     }
-                    Item::Gap(gap) => custody.lost(gap),
+                    Item::Gap(gap) => endpoint_log.lost(gap),
                 }
                 next = end;
             }
@@ -232,7 +232,7 @@ impl<'a> Reader<'a> {
 
     /// Waits until the log has a record at this position, or until held records have to be checked.
     async fn wait_for(&mut self, position: Position) {
-        let written = self.log.custody.written_behind(position);
+        let written = self.log.endpoint_log.written_behind(position);
         // Errors mean that the time is over.
         if self.log.gate.is_holding() {
             let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
@@ -249,16 +249,17 @@ impl<'a> Reader<'a> {
 
     /// Reads the records that were held. The positions are sorted.
     async fn read_again(&mut self, mut positions: &[Position]) {
-        let custody = &self.log.custody;
+        let endpoint_log = &self.log.endpoint_log;
         while let Some(first) = positions.first() {
-            for item in custody.read(*first).await {
+            for item in endpoint_log.read(*first).await {
                 let wanted =
                     positions.split_off(..positions.partition_point(|position| *position < item.next()));
                 match (item, wanted) {
                     // A limit may have dropped them in the meantime.
-                    (_, Some(wanted)) if wanted.iter().all(|position| custody.is_delivered(*position)) => {}
+                    (_, Some(wanted))
+                        if wanted.iter().all(|position| endpoint_log.is_delivered(*position)) => {}
                     (Item::Record(record), _) => self.push(record).await,
-                    (Item::Gap(gap), _) => custody.lost(gap),
+                    (Item::Gap(gap), _) => endpoint_log.lost(gap),
                 }
             }
         }
@@ -266,9 +267,9 @@ impl<'a> Reader<'a> {
 
     /// Puts a record into its lane.
     async fn push(&mut self, record: Record) {
-        let Sender { custody, options, lanes, .. } = self.log;
+        let Sender { endpoint_log, options, lanes, .. } = self.log;
         let position = record.position;
-        let Some(mut piece) = custody.piece(&record).await else { return };
+        let Some(mut piece) = endpoint_log.piece(&record).await else { return };
         drop(record);
         self.gathered += piece.body.len();
         if !piece.body.is_unique() {

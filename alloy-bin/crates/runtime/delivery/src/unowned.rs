@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use alloy_wal::{CursorsState, Inspection, SegmentEntry, SegmentState};
 
-use super::custody::CONSUMER;
+use super::endpoint_log::CONSUMER;
 use super::open_logs;
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
 

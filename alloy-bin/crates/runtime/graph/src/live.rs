@@ -138,16 +138,16 @@ impl Live {
         // Use a separate task, so that a panic ends only the component and not the agent.
         let work = tokio::spawn(async move { running.run(token).await });
         let abort = work.abort_handle();
-        let told = stop.clone();
+        let stop_signal = stop.clone();
         let watcher = tokio::spawn(async move {
             let reason = match work.await {
                 Err(error) if !error.is_cancelled() => format!("has failed: {error}"),
-                _ if told.is_cancelled() => return,
+                _ if stop_signal.is_cancelled() => return,
                 _ => "has ended by itself".to_owned(),
             };
             tracing::error!(component_id = &*id, reason, "a component works no more");
             health.ended(reason);
-            if !told.is_cancelled() {
+            if !stop_signal.is_cancelled() {
                 changes.note(|news| {
                     news.ended.insert(id);
                 });

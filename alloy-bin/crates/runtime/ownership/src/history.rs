@@ -97,30 +97,32 @@ impl History {
 }
 
 fn change(event: &ClusterEvent) -> Change {
-    let told = |level, what, member: &dyn ToString, detail: String| Change {
+    let new_change = |level, what, member: &dyn ToString, detail: String| Change {
         time: format!("{:.3}", jiff::Timestamp::now()),
         level,
         what,
         member: member.to_string(),
         detail,
     };
-    let of_this = |level, what, detail: String| told(level, what, &"", detail);
+    let of_this = |level, what, detail: String| new_change(level, what, &"", detail);
     match event {
-        ClusterEvent::MemberUp(node) => told("info", "a member is up", &node.name, node.address.to_string()),
+        ClusterEvent::MemberUp(node) => {
+            new_change("info", "a member is up", &node.name, node.address.to_string())
+        }
         ClusterEvent::MemberReplaced(node) => {
-            told("info", "a member has restarted", &node.name, node.address.to_string())
+            new_change("info", "a member has restarted", &node.name, node.address.to_string())
         }
         ClusterEvent::MemberPhase { name, phase } => {
-            told("info", "a member's phase has changed", name, phase.as_str().to_owned())
+            new_change("info", "a member's phase has changed", name, phase.as_str().to_owned())
         }
-        ClusterEvent::MemberLeft(node) => told("info", "a member has left", &node.name, String::new()),
+        ClusterEvent::MemberLeft(node) => new_change("info", "a member has left", &node.name, String::new()),
         ClusterEvent::MemberDown(node) => {
-            told("warn", Change::MEMBER_DOWN, &node.name, node.address.to_string())
+            new_change("warn", Change::MEMBER_DOWN, &node.name, node.address.to_string())
         }
         ClusterEvent::Rejoined => {
             of_this("warn", "the others took this node for dead; it is back", String::new())
         }
-        ClusterEvent::NameTaken(node) => told(
+        ClusterEvent::NameTaken(node) => new_change(
             "error",
             "another node runs under this node's name; this one has withdrawn",
             &node.name,
@@ -131,11 +133,16 @@ fn change(event: &ClusterEvent) -> Change {
         }
         ClusterEvent::Problem(problem) => {
             let member = problem.name.as_ref().map(ToString::to_string).unwrap_or_default();
-            told("warn", problem_name(&problem.kind), &member, problem.to_string())
+            new_change("warn", problem_name(&problem.kind), &member, problem.to_string())
         }
         ClusterEvent::Solved(problem) => {
             let member = problem.name.as_ref().map(ToString::to_string).unwrap_or_default();
-            told("info", "a problem with another node has ended", &member, problem.kind.as_str().to_owned())
+            new_change(
+                "info",
+                "a problem with another node has ended",
+                &member,
+                problem.kind.as_str().to_owned(),
+            )
         }
         ClusterEvent::JoinFailed { address, reason } => {
             of_this("warn", "cannot join; trying again", format!("{address}: {reason}"))
@@ -146,7 +153,7 @@ fn change(event: &ClusterEvent) -> Change {
             format!("{others} others were there; for {patience:?} at most"),
         ),
         ClusterEvent::Reconnected => of_this("info", "the others are heard again", String::new()),
-        ClusterEvent::ViewsDiffer { with } => told(
+        ClusterEvent::ViewsDiffer { with } => new_change(
             "warn",
             "a member has seen other members than this node for more than 10 s",
             with,

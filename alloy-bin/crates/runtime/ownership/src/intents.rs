@@ -1,7 +1,7 @@
 //! Shared files: the batches in transit that a successor has to know, and the records in this node's log whose lines
 //! another node sends now. No I/O.
 //!
-//! A *tenure* is one period during which one node owns one file. The handover replicates its [state](state) to the
+//! An *ownership period* is the time during which one node owns one file. The handover replicates its [state](state) to the
 //! successor.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use acting::{Acting, Batch};
 use alloy_formats::telemetry::{Labels, Origin as Lines};
-use state::{Tenure, put_tenures, take_tenures};
+use state::{OwnershipPeriod, put_periods, take_periods};
 
 pub(super) use state::{Lineage, Progress, State, StateRef};
 
@@ -22,19 +22,19 @@ mod state;
 /// The most batches of a key that are announced at once. They take 20 KiB, a third of the largest state. Further
 /// batches are announced when these are delivered.
 const BATCHES_MAX: usize = 256;
-/// The most tenures of a key that are kept. A node that comes back after more of them may send lines a second time.
-const TENURES_MAX: usize = 16;
+/// The most periods of a key that are kept. A node that comes back after more of them may send lines a second time.
+const PERIODS_MAX: usize = 16;
 /// The longest time that a record waits for the successor's confirmation. It is sent without a slower one.
 const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
-/// The longest time that a record of an earlier tenure waits for news of a later one. Detecting a death and claiming
+/// The longest time that a record of an earlier period waits for news of a later one. Detecting a death and claiming
 /// its keys takes less.
 const ORPHAN_PATIENCE: Duration = Duration::from_secs(30);
 /// The interval between two questions to other nodes.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time after which other nodes are no longer asked about a key, unless another record waits for the answer.
 const ASKING_MAX: Duration = Duration::from_secs(600);
-/// The most keys whose later tenures are kept because a record waited for them, and the most in one question.
-const TOLD_MAX: usize = 10_000;
+/// The most keys whose later periods are kept because a record waited for them, and the most in one question.
+const REPORTED_MAX: usize = 10_000;
 
 /// The place where a new owner continues, as left by the last owner.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -61,7 +61,7 @@ pub(super) struct IntentStats {
     pub(super) unconfirmed: u64,
     /// Records dropped because another node sends their lines.
     pub(super) dropped: u64,
-    /// Records of an earlier tenure that were sent because no node knew a later one.
+    /// Records of an earlier period that were sent because no node knew a later one.
     pub(super) orphaned: u64,
 }
 
@@ -71,8 +71,8 @@ pub(super) struct Intents {
     acting: BTreeMap<u64, Acting>,
     /// The keys of the files that this node reads, by the keys that these had under earlier labels.
     relabelled: BTreeMap<u64, u64>,
-    /// Later tenures of keys, as reported by the nodes that read these files.
-    told: BTreeMap<u64, Vec<Tenure>>,
+    /// Later periods of keys, as reported by the nodes that read these files.
+    reported: BTreeMap<u64, Vec<OwnershipPeriod>>,
     /// Keys that other nodes are asked about, and the time of the first question.
     wanted: BTreeMap<u64, Instant>,
     ask_at: Option<Instant>,
@@ -100,8 +100,8 @@ impl Inherited {
 }
 
 impl Intents {
-    /// Begins a tenure of the lineage's key: this node reads the file from this state, or without a state, the lines
-    /// later than `from_ns`. Returns the tenure's number. The caller has to replicate the new state now.
+    /// Begins an ownership period of the lineage's key: this node reads the file from this state, or without a state, the lines
+    /// later than `from_ns`. Returns the period's number. The caller has to replicate the new state now.
     pub(super) fn begin(
         &mut self,
         mut lineage: Lineage,
@@ -114,19 +114,19 @@ impl Intents {
         lineage.inherit(&state);
         self.relabelled.extend(lineage.former_keys.iter().map(|former| (*former, key)));
         let first_ns = state.batches.first().map(|(base_ns, _)| *base_ns);
-        let last = state.tenures.last().map_or(Tenure { id: 0, from_ns: i64::MIN }, |last| *last);
+        let last = state.periods.last().map_or(OwnershipPeriod { id: 0, from_ns: i64::MIN }, |last| *last);
         let known_ns = first_ns.map_or(state.custody_ns.max(from_ns), |first_ns| first_ns - 1);
         let id = u64::try_from(now_ns).unwrap_or(0).max(last.id + 1);
-        let mut tenures = state.tenures;
-        tenures.push(Tenure { id, from_ns: known_ns.max(last.from_ns) });
-        if tenures.len() > TENURES_MAX {
-            tenures.remove(0);
+        let mut periods = state.periods;
+        periods.push(OwnershipPeriod { id, from_ns: known_ns.max(last.from_ns) });
+        if periods.len() > PERIODS_MAX {
+            periods.remove(0);
         }
         let repeats_to = state.batches.last().map(|(base_ns, _)| *base_ns);
         let batch = |(base_ns, bytes)| Batch { base_ns, bytes, since: None };
         let batches = (0..).zip(state.batches.into_iter().map(batch));
         let acting = Acting {
-            tenures,
+            periods,
             custody: state.custody,
             custody_ns: state.custody_ns,
             batches: batches.collect(),
@@ -161,7 +161,7 @@ impl Intents {
         acting.tidy();
     }
 
-    /// Ends a tenure. Returns the state for the next owner, who now also owns the lines left in this node's log.
+    /// Ends a period. Returns the state for the next owner, who now also owns the lines left in this node's log.
     pub(super) fn end(&mut self, key: u64) -> Option<Bytes> {
         let acting = self.acting.remove(&key)?;
         for former in &acting.lineage.former_keys {
@@ -179,7 +179,7 @@ impl Intents {
         labels.filter(|(until_ns, _)| *until_ns < i64::MAX).cloned().collect()
     }
 
-    /// Returns true if the record belongs to a tenure that is in progress here.
+    /// Returns true if the record belongs to a period that is in progress here.
     pub(super) fn is_current(&self, lines: &Lines) -> bool {
         self.acting.get(&lines.key).is_some_and(|acting| acting.id() == lines.tenure)
     }
@@ -315,32 +315,32 @@ impl Intents {
         self.wanted.retain(|_, since| now.saturating_duration_since(*since) < ASKING_MAX);
         let mut message = BytesMut::new();
         message.put_u8(0);
-        self.wanted.keys().take(TOLD_MAX).for_each(|key| message.put_u64_le(*key));
+        self.wanted.keys().take(REPORTED_MAX).for_each(|key| message.put_u64_le(*key));
         Some(message.freeze())
     }
 
-    /// Handles a question or an answer of another node, and returns the answer to a question. A node reports tenures
+    /// Handles a question or an answer of another node, and returns the answer to a question. A node reports periods
     /// only of files that it reads, and only after it has sent the inherited batches again.
     ///
-    /// Format: `| 0 | key (u64) ...` asks, `| 1 | key (u64) | n (u8) | tenure (u64) | from (i64) ... | ...` answers.
+    /// Format: `| 0 | key (u64) ...` asks, `| 1 | key (u64) | n (u8) | period (u64) | from (i64) ... | ...` answers.
     pub(super) fn handle_message(&mut self, mut message: &[u8]) -> Option<Bytes> {
         match message.try_get_u8().ok()? {
             0 => {
                 let mut answer = BytesMut::new();
                 answer.put_u8(1);
                 while let Ok(key) = message.try_get_u64_le() {
-                    if let Some(tenures) = self.settled_tenures(key) {
+                    if let Some(periods) = self.settled_periods(key) {
                         answer.put_u64_le(key);
-                        put_tenures(&mut answer, tenures);
+                        put_periods(&mut answer, periods);
                     }
                 }
                 (answer.len() > 1).then(|| answer.freeze())
             }
             1 => {
                 while let Ok(key) = message.try_get_u64_le() {
-                    let tenures = take_tenures(&mut message)?;
+                    let periods = take_periods(&mut message)?;
                     if self.wanted.contains_key(&key) {
-                        self.tell(key, tenures);
+                        self.tell(key, periods);
                     }
                 }
                 None
@@ -349,33 +349,33 @@ impl Intents {
         }
     }
 
-    fn tell(&mut self, key: u64, tenures: Vec<Tenure>) {
-        if self.told.len() >= TOLD_MAX {
-            self.told.clear();
+    fn tell(&mut self, key: u64, periods: Vec<OwnershipPeriod>) {
+        if self.reported.len() >= REPORTED_MAX {
+            self.reported.clear();
         }
-        self.told.insert(key, tenures);
+        self.reported.insert(key, periods);
     }
 
     fn current(&mut self, lines: &Lines) -> Option<&mut Acting> {
         self.acting.get_mut(&lines.key).filter(|acting| acting.id() == lines.tenure)
     }
 
-    /// Returns the tenures of a file that this node reads under this key or a later one, once it has repeated the
+    /// Returns the periods of a file that this node reads under this key or a later one, once it has repeated the
     /// inherited batches.
-    fn settled_tenures(&self, key: u64) -> Option<&[Tenure]> {
+    fn settled_periods(&self, key: u64) -> Option<&[OwnershipPeriod]> {
         let acting = self.acting.get(&key).or_else(|| self.acting.get(self.relabelled.get(&key)?))?;
-        acting.repeats_to.is_none().then_some(&acting.tenures)
+        acting.repeats_to.is_none().then_some(&acting.periods)
     }
 
-    /// Returns the time after which the lines of the record's tenure are read again, if a later tenure is known.
+    /// Returns the time after which the lines of the record's period are read again, if a later period is known.
     fn read_again_from(&self, lines: &Lines) -> Option<i64> {
-        let told = self.told.get(&lines.key).map(Vec::as_slice);
-        let lists = self.settled_tenures(lines.key).into_iter().chain(told);
-        let later = lists.filter_map(|tenures| {
-            let at = tenures.iter().position(|tenure| tenure.id > lines.tenure)?;
-            // A list that skips the record's tenure has continued from an earlier one, and has read all its lines.
-            let is_skipped = at > 0 && tenures[at - 1].id != lines.tenure;
-            Some((tenures[at].id, if is_skipped { i64::MIN } else { tenures[at].from_ns }))
+        let reported = self.reported.get(&lines.key).map(Vec::as_slice);
+        let lists = self.settled_periods(lines.key).into_iter().chain(reported);
+        let later = lists.filter_map(|periods| {
+            let at = periods.iter().position(|period| period.id > lines.tenure)?;
+            // A list that skips the record's period has continued from an earlier one, and has read all its lines.
+            let is_skipped = at > 0 && periods[at - 1].id != lines.tenure;
+            Some((periods[at].id, if is_skipped { i64::MIN } else { periods[at].from_ns }))
         });
         later.min_by_key(|(id, _)| *id).map(|(_, from_ns)| from_ns)
     }

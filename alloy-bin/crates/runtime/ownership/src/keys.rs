@@ -54,7 +54,7 @@ impl Keys {
         let Keys { path: Some(path), mut text, look_interval } = self else {
             return std::future::pending().await;
         };
-        let mut is_told = false;
+        let mut is_logged = false;
         loop {
             tokio::time::sleep(look_interval).await;
             let found = tokio::task::spawn_blocking({
@@ -69,14 +69,14 @@ impl Keys {
             match now.and_then(|now| Ok((parse(&now)?.context("it has no key")?, now))) {
                 Ok((ring, now)) => {
                     cluster.set_keys(Some(ring)).await;
-                    (text, is_told) = (now, false);
+                    (text, is_logged) = (now, false);
                     tracing::info!(file = %path.display(), "the cluster's keys have changed");
                 }
-                Err(error) if !is_told => {
-                    is_told = true;
+                Err(error) if !is_logged => {
+                    is_logged = true;
                     tracing::warn!(file = %path.display(), error = format!("{error:#}"), "the cluster's keys stay as they were");
                 }
-                Err(_told) => {}
+                Err(_logged) => {}
             }
         }
     }

@@ -12,7 +12,7 @@
 //! | `history.rs` | the latest changes in the cluster |
 //! | `simulation.rs` | which keys would move if members joined or left |
 //! | `intents.rs` | the batches of shared files that are in transit, and their owners: the logic without I/O |
-//! | `tenures.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
+//! | `periods.rs` | the interface to `intents.rs` for components that read shared files, and for logs |
 //! | `log_shard.rs` | `LogShard`: the shard of shared logs, whose positions survive a restart of all members and new labels |
 //! | `relay.rs` | passes data to the members that own it |
 //! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
@@ -39,12 +39,13 @@ mod last_view;
 mod leaving;
 mod log_shard;
 mod metrics;
+mod periods;
 mod readiness;
 mod relay;
+mod released;
 mod service;
 mod shard;
 mod simulation;
-mod tenures;
 
 pub use alloy_cluster::Version;
 pub use alloy_cluster::{Backlog, BacklogStatus};
@@ -56,15 +57,17 @@ pub use flags::{ClusterFlags, Profile};
 pub use history::Change;
 pub use insight::{Candidate, Explanation, Filter, Owned, Peer, Problem};
 pub use intents::Inherited;
-pub use log_shard::{BegunTenure, LogShard, OwnPositions};
+pub use log_shard::{BegunPeriod, LogShard, OwnPositions};
+pub use periods::OwnerFence;
 pub use relay::{REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 pub use service::{Ownership, Sharing};
 pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
 pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, Simulation};
-pub use tenures::Tenures;
 
 // Released names.
 pub use facts::KeyFacts as Known;
+pub use log_shard::BegunPeriod as BegunTenure;
+pub use periods::OwnerFence as Tenures;
 
 #[cfg(test)]
 mod tests;

@@ -76,10 +76,10 @@ pub struct OwnPositions {
     replace_states: bool,
 }
 
-/// A tenure that has begun.
+/// An ownership period that has begun.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct BegunTenure {
+pub struct BegunPeriod {
     /// The number for the origins of its batches.
     pub id: u64,
     /// The labels with which inherited batches were first sent, if these were others than now. Each entry has the time
@@ -106,7 +106,7 @@ impl OwnPositions {
     fn push(&mut self, lineage: Lineage, custody: &[u8], custody_ns: i64) {
         let batches = std::iter::empty();
         let state =
-            StateRef { is_settled: true, tenures: &[], custody, custody_ns, batches, lineage: &lineage };
+            StateRef { is_settled: true, periods: &[], custody, custody_ns, batches, lineage: &lineage };
         // Any state of a running member has a higher term. Among the members' own positions, the latest one wins.
         let version = Version { term: 0, sequence: u64::try_from(custody_ns).unwrap_or(0) };
         self.records.push(Record { key: lineage.key, version, state: state.encode() });
@@ -199,14 +199,14 @@ impl LogShard {
         clustered.turns.recv().await.expect("the task runs until the shard is closed")
     }
 
-    /// Begins a tenure of a key with the state of its turn, or without a state, with lines later than `from_ns`.
+    /// Begins an ownership period of a key with the state of its turn, or without a state, with lines later than `from_ns`.
     /// Returns `None` if the log is not shared.
-    pub fn begin_tenure(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunTenure> {
+    pub fn begin_period(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunPeriod> {
         let target =
             self.clustered.as_ref().and_then(|clustered| lock(&clustered.targets).get(&key).cloned());
         let Target { source, labels } = target.unwrap_or(Target { source: key, labels: None });
         let id = self.shard.begin_lineage(Lineage::new(key, source, labels), state, from_ns, now_ns())?;
-        Some(BegunTenure { id, earlier_labels: self.shard.core.lock().intents.earlier_labels(key) })
+        Some(BegunPeriod { id, earlier_labels: self.shard.core.lock().intents.earlier_labels(key) })
     }
 
     /// Reports the logs that cannot be read here. Call it once a second. Other members are asked to read those that

@@ -19,7 +19,7 @@ impl Ownership {
     /// Waits until all discovery that feeds clustered components has answered, at most for `patience`. An agent without
     /// a cluster does not wait.
     pub async fn wait_for_discovery(&self, patience: Duration) {
-        let (begin, mut is_told) = (Instant::now(), false);
+        let (begin, mut is_logged) = (Instant::now(), false);
         while self.network().is_some()
             && self.discovering().as_ref().is_none_or(|awaited| !awaited.is_empty())
         {
@@ -33,7 +33,7 @@ impl Ownership {
                 );
                 break;
             }
-            if waited >= TELL_AFTER && !std::mem::replace(&mut is_told, true) {
+            if waited >= TELL_AFTER && !std::mem::replace(&mut is_logged, true) {
                 let components = self.awaited_discovery().join(", ");
                 tracing::warn!(components, ?patience, "the member is not ready until discovery has answered");
             }

@@ -90,8 +90,8 @@ pub(super) struct Peers {
     pub(super) patience: Duration,
 }
 
-/// The suffix of a component's name that forms the channel for questions about tenures.
-const TENURES: &str = "#tenures";
+/// The suffix of a component's name that forms the channel for questions about periods.
+const PERIODS: &str = "#tenures";
 
 /// The time for which a member that has found nobody waits for others before it reads shared files.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
@@ -234,7 +234,7 @@ impl Ownership {
         let members = self.inner.membership.view().members().len();
         tracing::info!(members, wanted, "waiting for members (--cluster.wait-for-size)");
         // If too few members come, the cluster has reported this, and the node continues.
-        let _enough_or_told = cluster.wait_for_size(*wanted, *patience).await;
+        let _enough_or_logged = cluster.wait_for_size(*wanted, *patience).await;
         if !self.inner.is_leaving.load(Ordering::SeqCst) {
             self.inner.membership.set_phase(Phase::Active).await;
             if self.inner.is_leaving.load(Ordering::SeqCst) {
@@ -400,8 +400,8 @@ impl Ownership {
     }
 
     fn deliver(&self, message: &Incoming) {
-        if let Some(component) = message.channel.strip_suffix(TENURES) {
-            return self.deliver_tenures(component, message);
+        if let Some(component) = message.channel.strip_suffix(PERIODS) {
+            return self.deliver_periods(component, message);
         }
         if let Some(component) = message.channel.strip_suffix(LOOKUPS) {
             return self.deliver_lookup(component, message);
@@ -441,14 +441,14 @@ impl Ownership {
                 let view = self.inner.membership.view();
                 let others = view.members().iter().map(|member| &member.node.name);
                 for name in others.filter(|name| *name != self.inner.membership.me()) {
-                    peers.cluster.send(name, &format!("{}{TENURES}", core.component), question.clone());
+                    peers.cluster.send(name, &format!("{}{PERIODS}", core.component), question.clone());
                 }
             }
         });
     }
 
-    /// Handles a question or an answer about tenures.
-    fn deliver_tenures(&self, component: &str, message: &Incoming) {
+    /// Handles a question or an answer about periods.
+    fn deliver_periods(&self, component: &str, message: &Incoming) {
         let shard = self.shards().get(component).cloned();
         let answer =
             shard.and_then(|core| core.change_both(|_, intents, _| intents.handle_message(&message.payload)));

@@ -259,7 +259,7 @@ struct TargetScraper {
     failing: bool,
     /// True if the agent's log already has a line about left-out samples of this target: samples in
     /// the future, and repeated samples.
-    told: [bool; 2],
+    logged_left_out: [bool; 2],
 }
 
 impl TargetScraper {
@@ -271,7 +271,7 @@ impl TargetScraper {
         figures: Arc<ScrapeMetrics>,
     ) -> Self {
         let (staleness, recurrence, read_before) = (Staleness::default(), Recurrence::default(), None);
-        let (failing, told) = (false, [false; 2]);
+        let (failing, logged_left_out) = (false, [false; 2]);
         TargetScraper {
             spec,
             settings,
@@ -283,7 +283,7 @@ impl TargetScraper {
             read_before,
             shared: None,
             failing,
-            told,
+            logged_left_out,
         }
     }
 
@@ -496,14 +496,14 @@ impl TargetScraper {
         let Counts { ahead, repeated, .. } = counts;
         self.figures.ahead.fetch_add(ahead as u64, Ordering::Relaxed);
         self.figures.repeated.fetch_add(repeated as u64, Ordering::Relaxed);
-        if ahead > 0 && !std::mem::replace(&mut self.told[0], true) {
+        if ahead > 0 && !std::mem::replace(&mut self.logged_left_out[0], true) {
             tracing::warn!(
                 target = %self.spec.name,
                 samples = ahead,
                 "samples are left out: their timestamps are more than ten minutes ahead"
             );
         }
-        if repeated > 0 && !std::mem::replace(&mut self.told[1], true) {
+        if repeated > 0 && !std::mem::replace(&mut self.logged_left_out[1], true) {
             tracing::warn!(
                 target = %self.spec.name,
                 samples = repeated,

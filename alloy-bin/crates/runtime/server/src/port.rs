@@ -59,7 +59,7 @@ impl Default for PortBlock {
 
 impl Decode for PortBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(body, &[("http2", "the server speaks HTTP/1.1")]);
+        alloy_config::ignore_with_warning(body, &[("http2", "the server speaks HTTP/1.1")]);
         let host: String = body.optional("listen_address", String::new());
         let port = body.optional("listen_port", PORT);
         let connections: usize = body.optional("conn_limit", 0);

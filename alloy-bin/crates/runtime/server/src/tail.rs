@@ -119,7 +119,7 @@ pub(super) async fn debug(
 
 /// Sends the items until the component is removed, live debugging is disabled, or the client disconnects.
 async fn follow(mut watched: Watched, mut allowed: watch::Receiver<bool>, send: mpsc::Sender<Bytes>) {
-    let (mut told, mut quiet) = (0, QUIET_MAX);
+    let (mut reported, mut quiet) = (0, QUIET_MAX);
     loop {
         let mut text = String::new();
         let mut event = |name: &str, data: &serde_json::Value| {
@@ -133,8 +133,8 @@ async fn follow(mut watched: Watched, mut allowed: watch::Receiver<bool>, send: 
             }
         };
         let left_out = watched.left_out.load(Ordering::Relaxed);
-        if left_out != told {
-            told = left_out;
+        if left_out != reported {
+            reported = left_out;
             event("left_out", &json!({ "items": left_out }));
         }
         let end = if *allowed.borrow_and_update() { end } else { Some(OFF) };

@@ -297,9 +297,9 @@ impl Driver {
             Begin::Beginning | Begin::Byte(_) => i64::MIN,
             Begin::End => now_ns(),
         };
-        let tenure = turns.begin(key, state.as_ref(), from_ns);
-        self.pool.start(key, source, begin, repeats, tenure.as_ref().map(|tenure| tenure.id));
-        self.pool.set_earlier_labels(key, tenure.map(|tenure| tenure.earlier_labels).unwrap_or_default());
+        let period = turns.begin(key, state.as_ref(), from_ns);
+        self.pool.start(key, source, begin, repeats, period.as_ref().map(|period| period.id));
+        self.pool.set_earlier_labels(key, period.map(|period| period.earlier_labels).unwrap_or_default());
     }
 
     /// Returns the place where reading a file begins, or `None` if the file is not to be read. The

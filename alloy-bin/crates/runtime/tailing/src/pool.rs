@@ -118,7 +118,7 @@ pub struct Pool {
 struct File {
     labels: Labels,
     /// The number of the current ownership period, if the file is shared.
-    tenure: Option<u64>,
+    period: Option<u64>,
     /// `None` while a reader uses the tail.
     tail: Option<Tail>,
     is_ready: bool,
@@ -184,7 +184,7 @@ impl Pool {
         }
     }
 
-    /// Follows a file from `begin` on. After its first batch come `repeats`. Batches have `tenure` in their origin if
+    /// Follows a file from `begin` on. After its first batch come `repeats`. Batches have `period` in their origin if
     /// others may have to read them again. A known key keeps its position and gets the new labels.
     pub fn start(
         &mut self,
@@ -192,7 +192,7 @@ impl Pool {
         source: Source,
         begin: Begin,
         repeats: Vec<Position>,
-        tenure: Option<u64>,
+        period: Option<u64>,
     ) {
         if let Some(file) = self.files.get_mut(&key) {
             file.leaving = Leaving::No;
@@ -208,7 +208,7 @@ impl Pool {
         tail.repeat(repeats);
         let file = File {
             labels: source.labels,
-            tenure,
+            period,
             tail: Some(tail),
             is_ready: false,
             wait: options.poll_min,
@@ -326,7 +326,7 @@ impl Pool {
                 shared: Arc::clone(&self.shared),
                 labels: file.labels.clone(),
                 earlier_labels: self.earlier_labels.get(&key).cloned(),
-                tenure: file.tenure,
+                period: file.period,
                 stop: file.stop.insert(CancellationToken::new()).clone(),
                 is_finishing: matches!(file.leaving, Leaving::WhenRead(_)),
             };

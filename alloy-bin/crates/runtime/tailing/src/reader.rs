@@ -58,7 +58,7 @@ pub(super) struct Reader {
     pub(super) shared: Arc<Shared>,
     pub(super) labels: Labels,
     pub(super) earlier_labels: Option<EarlierLabels>,
-    pub(super) tenure: Option<u64>,
+    pub(super) period: Option<u64>,
     pub(super) stop: CancellationToken,
     pub(super) is_finishing: bool,
 }
@@ -264,11 +264,11 @@ impl Reader {
 
     /// Returns the origin of the batch, if other members may have to read it again.
     fn origin(&self, tail: &Tail, chunk: &Chunk) -> Option<Origin> {
-        let (tenure, position) = (self.tenure?, tail.offered()?);
+        let (period, position) = (self.period?, tail.offered()?);
         Some(Origin {
             component: Arc::clone(&self.shared.id),
             key: self.key,
-            tenure,
+            tenure: period,
             sequence: tail.sequence(),
             base_ns: chunk.base_ns,
             batch: position.encode(),

@@ -77,7 +77,7 @@ pub struct Tail {
     /// The number of accepted batches.
     accepted: u64,
     /// True once the position was reported, so that other members know the file.
-    is_told: bool,
+    is_reported: bool,
     /// This includes the path.
     claims: Claims,
     metrics: Arc<Metrics>,
@@ -154,7 +154,7 @@ impl Tail {
             quiet_since: now,
             pending: Pending::default(),
             accepted: 0,
-            is_told: false,
+            is_reported: false,
             claims,
             metrics,
             file_metrics,
@@ -199,8 +199,8 @@ impl Tail {
     /// Returns true once, as soon as there is a position. Other members have to know the file even
     /// if it has no line yet, because it may be rotated before they look at it.
     pub(super) fn poll_beginning(&mut self) -> bool {
-        let is_new = !self.is_told && self.position().is_some();
-        self.is_told |= is_new;
+        let is_new = !self.is_reported && self.position().is_some();
+        self.is_reported |= is_new;
         is_new
     }
 
@@ -359,7 +359,7 @@ impl Tail {
         let open = self.state.open_mut().expect("a chunk comes from an open file, which stays open");
         open.follower.handle_accepted(chunk, &open.head);
         self.accepted += 1;
-        self.is_told = true;
+        self.is_reported = true;
         self.metrics.cut_lines.fetch_add(chunk.cut as u64, Relaxed);
         self.file_metrics.read_bytes.fetch_add(chunk.to - chunk.from, Relaxed);
         self.file_metrics.read_lines.fetch_add(chunk.lines as u64, Relaxed);

@@ -109,10 +109,10 @@ impl Watches {
             let mut buffer = [MaybeUninit::uninit(); 16 << 10];
             let mut events = inotify::Reader::new(&self.inotify, &mut buffer);
             let mut changed = BTreeSet::new();
-            let mut are_all_told = true;
+            let mut are_all_notified = true;
             while let Ok(event) = events.next() {
                 if event.events().contains(ReadFlags::QUEUE_OVERFLOW) {
-                    are_all_told = false;
+                    are_all_notified = false;
                 } else if !event.events().contains(ReadFlags::IGNORED)
                     && let Some(watch) = Watch::new(event.wd())
                 {
@@ -126,7 +126,7 @@ impl Watches {
                     }
                 }
             }
-            if !are_all_told {
+            if !are_all_notified {
                 return None;
             }
             if !changed.is_empty() {

@@ -6,7 +6,9 @@ use super::fields::LineFormat;
 use super::map_files::Location;
 use super::rate_limit::Rate;
 use alloy_component::{LogsReceiver, OtelConsumer};
-use alloy_config::{Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, meaningless};
+use alloy_config::{
+    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, ignore_with_warning,
+};
 use alloy_server::{Limits, Listen};
 
 /// The arguments of the block.
@@ -130,8 +132,8 @@ impl Decode for Sourcemaps {
         let why = "the agent fetches no files from addresses that browsers name; put the maps into a folder, and name it \
                    in a block location";
         always(body, "download", false, why);
-        meaningless(body, &[("download_from_origins", why), ("download_timeout", why)]);
-        meaningless(body, &[("cache", "files that have changed are read again at once")]);
+        ignore_with_warning(body, &[("download_from_origins", why), ("download_timeout", why)]);
+        ignore_with_warning(body, &[("cache", "files that have changed are read again at once")]);
         Sourcemaps(body.blocks("location"))
     }
 }

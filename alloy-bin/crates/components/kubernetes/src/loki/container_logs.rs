@@ -184,7 +184,7 @@ impl Driver {
                     note_custody(self.shard.shard(), key, &event);
                     if let Event::Ended(position) = event {
                         self.labels.remove(&key);
-                        self.shard.shard().end_tenure(key, position.map(|position| position.encode(0)));
+                        self.shard.shard().end_period(key, position.map(|position| position.encode(0)));
                     }
                 }
             }
@@ -220,7 +220,7 @@ impl Driver {
             Turn::Start { key, state, .. } => self.start(key, state.as_ref()),
             Turn::Stop { key } => {
                 if !self.readers.stop(key) {
-                    self.shard.shard().end_tenure(key, None);
+                    self.shard.shard().end_period(key, None);
                 }
             }
             Turn::Try { key } => self.try_container(key),
@@ -241,7 +241,7 @@ impl Driver {
     fn start(&mut self, key: u64, state: Option<&Bytes>) {
         let Some(container) = self.containers.get(&key).cloned() else {
             // The container was removed from the targets after the turn was created.
-            self.shard.shard().end_tenure(key, state.cloned());
+            self.shard.shard().end_period(key, state.cloned());
             return;
         };
         let inherited = state.map(Inherited::decode).unwrap_or_default();
@@ -255,7 +255,7 @@ impl Driver {
         let position = first.or_else(saved).or_else(beginning);
         let from_ns =
             position.filter(|position| position.nth > 0).map_or(i64::MIN, |position| position.max_ns);
-        let tenure = self.shard.begin_tenure(key, state, from_ns).map(|tenure| tenure.id);
+        let period = self.shard.begin_period(key, state, from_ns).map(|period| period.id);
         if let (None, Some(position)) = (first, position) {
             // The next owner begins here too, even if no line comes until then.
             note_custody(self.shard.shard(), key, &Event::Progress(position));
@@ -269,7 +269,7 @@ impl Driver {
                 container,
                 labels: mine,
                 begins: self.begins.clone(),
-                tenure,
+                period,
                 position,
                 repeats: batches.into_iter().map(|(_, lines)| lines).collect(),
                 sequence: 0,

@@ -39,7 +39,7 @@ const MESSAGE_BYTES: u64 = 100 << 20;
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(body, &[("grpc", "log lines come over HTTP only, as in Alloy")]);
+        alloy_config::ignore_with_warning(body, &[("grpc", "log lines come over HTTP only, as in Alloy")]);
         let rules: Option<Arc<Rules>> = body.optional("relabel_rules", None);
         let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
         // Converted configurations of Promtail have zeros, which stand for the defaults.

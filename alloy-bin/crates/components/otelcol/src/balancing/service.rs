@@ -21,7 +21,7 @@ pub(crate) struct Service {
 impl Decode for Service {
     fn decode(body: &mut Body<'_>) -> Self {
         let watched = "changes are watched, so nothing has to answer in time";
-        alloy_config::meaningless(body, &[("timeout", watched)]);
+        alloy_config::ignore_with_warning(body, &[("timeout", watched)]);
         let service: String = body.required("service");
         // The domain of the cluster may follow.
         let mut parts = service.split('.').map(str::to_owned);

@@ -49,7 +49,7 @@ pub(super) struct Shared {
     bridge: Arc<Bridge>,
     state: Mutex<State>,
     /// Notified when other members may have to be told this one's status.
-    untold: Notify,
+    unnotified: Notify,
     /// Notified when resources may have moved.
     moved: Notify,
     /// Data points that other members have taken, and that were taken from them.
@@ -90,7 +90,7 @@ impl Shared {
             me: ownership.me(),
             bridge,
             state: Mutex::new(State { writers, epoch: None, plan: None }),
-            untold: Notify::new(),
+            unnotified: Notify::new(),
             moved: Notify::new(),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
@@ -120,14 +120,14 @@ impl Shared {
             if let Some(destination) = self.bridge.destination() {
                 self.with(|writers, now| writers.set_destination(destination, now));
             }
-            for (member, incarnation) in self.with(|writers, _| writers.poll_untold()) {
+            for (member, incarnation) in self.with(|writers, _| writers.poll_unnotified()) {
                 telling.spawn(self.clone().tell(member, incarnation));
             }
             while telling.try_join_next().is_some() {}
             tokio::select! {
                 () = tokio::time::sleep(TICK) => {}
                 () = self.relay.changed(epoch) => {}
-                () = self.untold.notified() => {}
+                () = self.unnotified.notified() => {}
             }
         }
     }
@@ -137,9 +137,9 @@ impl Shared {
         let own = self.with(|writers, _| writers.own());
         let reply =
             self.relay.ask(&member, &[&[STATUS], &own.encode()[..], self.me.as_bytes()].concat()).await;
-        let is_told = matches!(reply, Ok(_) | Err(Undelivered::Unknown));
+        let is_notified = matches!(reply, Ok(_) | Err(Undelivered::Unknown));
         self.with(|writers, now| {
-            if !writers.handle_told(&member, incarnation, is_told.then_some(own.number)) {
+            if !writers.handle_notified(&member, incarnation, is_notified.then_some(own.number)) {
                 return;
             }
             match reply.map(|mut reply| Status::decode(&mut reply)) {
@@ -166,7 +166,7 @@ impl Shared {
         state.writers.handle_tick(now);
         let result = work(&mut state, route, now);
         if state.writers.changes() != changes {
-            self.untold.notify_one();
+            self.unnotified.notify_one();
             self.moved.notify_one();
         }
         result
@@ -244,7 +244,7 @@ impl Shared {
             }
             Some(Err(Undelivered::Refused(reason))) => {
                 self.with(|writers, _| writers.ask_again(member));
-                self.untold.notify_one();
+                self.unnotified.notify_one();
                 Err(Failure::Refused(ConsumeError::Full { by: format!("{} on {member}", self.id), reason }))
             }
             Some(Err(Undelivered::Unknown)) => {

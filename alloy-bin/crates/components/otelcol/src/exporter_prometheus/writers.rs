@@ -50,8 +50,8 @@ struct Peer {
     /// `None` if the member has not answered yet, or does not have the component.
     status: Option<Status>,
     /// The number of this member's status that the peer has got.
-    told: Option<u64>,
-    is_being_told: bool,
+    notified: Option<u64>,
+    is_being_notified: bool,
 }
 
 /// This member and the others.
@@ -113,7 +113,7 @@ impl Writers {
         let mut before = std::mem::take(&mut self.peers);
         for (name, incarnation) in members.iter().copied() {
             let known = before.remove(name).filter(|peer| peer.incarnation == incarnation);
-            let new = Peer { incarnation, status: None, told: None, is_being_told: false };
+            let new = Peer { incarnation, status: None, notified: None, is_being_notified: false };
             self.peers.insert(name.to_owned(), known.unwrap_or(new));
         }
         self.has_older_member = all > members.len();
@@ -160,7 +160,7 @@ impl Writers {
     /// Handles that a member has not taken a resource: its status may have changed.
     pub(super) fn ask_again(&mut self, name: &str) {
         if let Some(peer) = self.peers.get_mut(name) {
-            peer.told = None;
+            peer.notified = None;
         }
     }
 
@@ -173,25 +173,25 @@ impl Writers {
     }
 
     /// Returns the members that have to be told this member's status, with their incarnations. Each attempt ends with
-    /// [`Writers::handle_told`].
-    pub(super) fn poll_untold(&mut self) -> Vec<(String, u64)> {
-        let mut untold = Vec::new();
+    /// [`Writers::handle_notified`].
+    pub(super) fn poll_unnotified(&mut self) -> Vec<(String, u64)> {
+        let mut unnotified = Vec::new();
         for (name, peer) in &mut self.peers {
-            if peer.told != Some(self.own.number) && !peer.is_being_told {
-                peer.is_being_told = true;
-                untold.push((name.clone(), peer.incarnation));
+            if peer.notified != Some(self.own.number) && !peer.is_being_notified {
+                peer.is_being_notified = true;
+                unnotified.push((name.clone(), peer.incarnation));
             }
         }
-        untold
+        unnotified
     }
 
     /// Ends an attempt to tell a member the status with this number; `None` means that it has failed. Returns false if
     /// the member has restarted or left in the meantime.
-    pub(super) fn handle_told(&mut self, name: &str, incarnation: u64, number: Option<u64>) -> bool {
+    pub(super) fn handle_notified(&mut self, name: &str, incarnation: u64, number: Option<u64>) -> bool {
         let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.incarnation == incarnation) else {
             return false;
         };
-        (peer.told, peer.is_being_told) = (number, false);
+        (peer.notified, peer.is_being_notified) = (number, false);
         true
     }
 
@@ -266,14 +266,14 @@ mod tests {
         let now = Instant::now();
         let mut writers = Writers::new("me".to_owned(), 7, now);
         writers.set_members(&[("other", 1)], 1, now);
-        assert_eq!((writers.poll_untold().len(), writers.poll_untold().len()), (1, 0));
-        assert!(writers.handle_told("other", 1, Some(writers.own().number)));
-        assert_eq!(writers.poll_untold(), []);
+        assert_eq!((writers.poll_unnotified().len(), writers.poll_unnotified().len()), (1, 0));
+        assert!(writers.handle_notified("other", 1, Some(writers.own().number)));
+        assert_eq!(writers.poll_unnotified(), []);
         writers.set_destination(8, now);
-        assert_eq!(writers.poll_untold().len(), 1);
+        assert_eq!(writers.poll_unnotified().len(), 1);
         writers.set_members(&[("other", 2)], 1, now);
-        assert!(!writers.handle_told("other", 1, Some(writers.own().number)));
-        assert_eq!(writers.poll_untold(), [("other".to_owned(), 2)]);
+        assert!(!writers.handle_notified("other", 1, Some(writers.own().number)));
+        assert_eq!(writers.poll_unnotified(), [("other".to_owned(), 2)]);
     }
 
     #[test]

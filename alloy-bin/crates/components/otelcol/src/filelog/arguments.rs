@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alloy_component::{SharedTarget, Target};
-use alloy_config::{Body, ByteSize, Decode, Value, meaningless};
+use alloy_config::{Body, ByteSize, Decode, Value, ignore_with_warning};
 use alloy_go_compat::regex::go_regex;
 use alloy_tailing::followed_files::{self, Decompression, FileMatch, FileWatch, OnPositionsFileError};
 use alloy_tailing::{Encoding, Format, Limits};
@@ -58,7 +58,7 @@ impl Decode for Arguments {
 /// Reads arguments that have no effect, and those that would change which lines are read.
 fn read_refused(body: &mut Body<'_>) {
     const READERS: &str = "a fixed number of files is read at the same time";
-    meaningless(
+    ignore_with_warning(
         body,
         &[
             ("acquire_fs_lock", "files are read without locks"),
@@ -204,7 +204,10 @@ impl Decode for Retry {
     fn decode(body: &mut Body<'_>) -> Self {
         let _: bool = body.optional("enabled", false);
         const WAIT: &str = "lines stay in the file until they are taken";
-        meaningless(body, &[("initial_interval", WAIT), ("max_elapsed_time", WAIT), ("max_interval", WAIT)]);
+        ignore_with_warning(
+            body,
+            &[("initial_interval", WAIT), ("max_elapsed_time", WAIT), ("max_interval", WAIT)],
+        );
         Retry
     }
 }

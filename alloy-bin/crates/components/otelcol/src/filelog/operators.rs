@@ -253,7 +253,10 @@ fn recombine(body: &mut Body<'_>) -> Recombine {
     if !matches!(newest.as_str(), "newest" | "oldest" | "") {
         body.error_at("overwrite_with", "must be \"newest\" or \"oldest\"");
     }
-    alloy_config::meaningless(body, &[("max_sources", "a source is a file, and each is read by itself")]);
+    alloy_config::ignore_with_warning(
+        body,
+        &[("max_sources", "a source is a file, and each is read by itself")],
+    );
     Recombine {
         boundary,
         field: field_with(body, "combine_field", true),

@@ -65,7 +65,7 @@ impl Default for Queue {
 impl Decode for Queue {
     fn decode(body: &mut Body<'_>) -> Self {
         const LOG: &str = "the queue is the log on disk, which max_bytes in the block wal limits";
-        alloy_config::meaningless(body, &[("queue_size", LOG), ("sizer", LOG)]);
+        alloy_config::ignore_with_warning(body, &[("queue_size", LOG), ("sizer", LOG)]);
         Storage::read(body);
         for (name, value, why) in [
             ("enabled", true, "the log is always on, and keeps the data while an endpoint is down"),
@@ -91,7 +91,7 @@ impl Default for Batch {
 impl Decode for Batch {
     fn decode(body: &mut Body<'_>) -> Self {
         let goes = "a request is sent when it has max_size items, or after flush_timeout";
-        alloy_config::meaningless(body, &[("min_size", goes)]);
+        alloy_config::ignore_with_warning(body, &[("min_size", goes)]);
         alloy_config::only(body, "sizer", "items".to_owned(), "only \"items\" are counted here");
         let default = Batch::default();
         let batch = Batch {
@@ -114,7 +114,10 @@ impl Default for RetryBlock {
 impl Decode for RetryBlock {
     fn decode(body: &mut Body<'_>) -> Self {
         let doubled = "waits double, and their upper half is random";
-        alloy_config::meaningless(body, &[("multiplier", doubled), ("randomization_factor", doubled)]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("multiplier", doubled), ("randomization_factor", doubled)],
+        );
         let kept =
             "data is kept until the endpoint has it; max_keepalive_time in the block wal can limit that";
         alloy_config::always(body, "enabled", true, kept);
@@ -198,7 +201,7 @@ impl ClientBlock {
     /// Reads the arguments of a client with several endpoints, which are set elsewhere.
     pub(crate) fn without_endpoint(body: &mut Body<'_>) -> Self {
         const SIZED: &str = "buffers grow and shrink by themselves";
-        alloy_config::meaningless(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
+        alloy_config::ignore_with_warning(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
         let tls: Option<ClientTls> = body.block("tls");
         let (insecure, tls) = tls.map_or_else(Default::default, |tls| (tls.insecure, tls.options));
         let block = ClientBlock {
@@ -271,7 +274,7 @@ impl ClientBlock {
 /// Reads the arguments of a gRPC client that have no effect.
 pub(crate) fn read_grpc_client(body: &mut Body<'_>) {
     body.unsupported(&["authority"]);
-    alloy_config::meaningless(
+    alloy_config::ignore_with_warning(
         body,
         &[
             ("balancer_name", "each connection goes to an address that answers, and is kept"),

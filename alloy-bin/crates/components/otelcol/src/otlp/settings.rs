@@ -94,7 +94,7 @@ impl GrpcSettings {
     }
 
     fn read(body: &mut Body<'_>, protocol: GrpcProtocol, default_endpoint: &str) -> Self {
-        alloy_config::meaningless(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
+        alloy_config::ignore_with_warning(body, &[("read_buffer_size", SIZED), ("write_buffer_size", SIZED)]);
         alloy_config::only(body, "transport", "tcp".to_owned(), "only \"tcp\" is listened to");
         let keepalive: Option<KeepaliveBlock> = body.block("keepalive");
         let auth = auth(body);
@@ -221,7 +221,10 @@ struct KeepaliveBlock(Option<Keepalive>);
 
 impl Decode for KeepaliveBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(body, &[("enforcement_policy", "clients may ping as often as they like")]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("enforcement_policy", "clients may ping as often as they like")],
+        );
         KeepaliveBlock(body.block("server_parameters"))
     }
 }
@@ -229,7 +232,7 @@ impl Decode for KeepaliveBlock {
 impl Decode for Keepalive {
     fn decode(body: &mut Body<'_>) -> Self {
         let idle = "connections without a request are kept; max_connection_age limits them";
-        alloy_config::meaningless(body, &[("max_connection_idle", idle)]);
+        alloy_config::ignore_with_warning(body, &[("max_connection_idle", idle)]);
         let default = Keepalive::default();
         let age: Option<Duration> = body.optional("max_connection_age", None);
         let grace = body.optional("max_connection_age_grace", None).unwrap_or(FOREVER);

@@ -100,7 +100,7 @@ impl FromValue for Temporality {
 impl Decode for Settings {
     fn decode(body: &mut Body<'_>) -> Self {
         let why = "aggregation_cardinality_limit limits memory";
-        alloy_config::meaningless(body, &[("dimensions_cache_size", why)]);
+        alloy_config::ignore_with_warning(body, &[("dimensions_cache_size", why)]);
         let histogram: Histogram = body.required_block("histogram");
         let exemplars = body.block_or_empty("exemplars", |body| {
             let most = body.optional("max_per_data_point", 5);

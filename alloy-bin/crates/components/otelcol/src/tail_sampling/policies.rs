@@ -149,7 +149,10 @@ fn boolean_attribute(body: &mut Body<'_>) -> Option<Rule> {
 fn string_attribute(body: &mut Body<'_>) -> Option<Rule> {
     let key = body.required("key");
     let values: Vec<String> = body.required("values");
-    alloy_config::meaningless(body, &[("cache_max_size", "patterns are fast enough without a cache")]);
+    alloy_config::ignore_with_warning(
+        body,
+        &[("cache_max_size", "patterns are fast enough without a cache")],
+    );
     let wanted = if body.optional("enabled_regex_matching", false) {
         let patterns: Result<Vec<Regex>, _> = values.iter().map(|value| go_regex(value)).collect();
         match patterns {

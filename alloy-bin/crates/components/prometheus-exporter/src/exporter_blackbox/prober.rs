@@ -76,11 +76,11 @@ impl Prober {
         figures.set(SUCCESS, f64::from(outcome.is_ok()));
         self.tell(&key, &outcome);
         if parameter("debug").as_deref() == Some("true") {
-            let told = outcome
+            let log_text = outcome
                 .map_or_else(|error| format!("Probe failed: {error:#}"), |()| "Probe succeeded".to_owned());
             let page = figures.render();
             return Ok(format!(
-                "Logs for the probe:\n{told}\n\n\n\nMetrics that would have been returned:\n{page}"
+                "Logs for the probe:\n{log_text}\n\n\n\nMetrics that would have been returned:\n{page}"
             ));
         }
         Ok(figures.render())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use alloy_config::{Body, Decode, decode_foreign, did_you_mean, meaningless};
+use alloy_config::{Body, Decode, decode_foreign, did_you_mean, ignore_with_warning};
 use alloy_docker_client::Access;
 use alloy_http::HttpClientOptions;
 use serde_json::json;
@@ -55,7 +55,7 @@ pub(super) enum Raw {
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        meaningless(
+        ignore_with_warning(
             body,
             &[
                 ("perf_events_config", "there are no metrics of perf events"),

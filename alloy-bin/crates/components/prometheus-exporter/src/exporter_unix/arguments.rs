@@ -160,7 +160,7 @@ impl Decode for Arguments {
         // Whoever enables one of these collectors gets an error for the list that names it.
         let none = "there is no such collector here";
         let collectors = ["bcache", "ethtool", "ipvs", "ntp", "perf", "runit", "supervisord", "sysctl"];
-        alloy_config::meaningless(body, &collectors.map(|name| (name, none)));
+        alloy_config::ignore_with_warning(body, &collectors.map(|name| (name, none)));
         Arguments {
             procfs_path,
             sysfs_path,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_component::MetricsReceiver;
-use alloy_config::{Body, Decode, meaningless, only};
+use alloy_config::{Body, Decode, ignore_with_warning, only};
 use alloy_formats::RemoteWriteVersion;
 use alloy_server::{HttpBlock, Listen, PortBlock};
 
@@ -33,7 +33,7 @@ pub(super) const MESSAGES: [(&str, RemoteWriteVersion); 2] = [
 
 impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        meaningless(body, &[("grpc", "samples come over HTTP only, as in Alloy")]);
+        ignore_with_warning(body, &[("grpc", "samples come over HTTP only, as in Alloy")]);
         let PortBlock { mut listen, read, write, protection } = body.block("http").unwrap_or_default();
         listen.read_drain(body);
         let name = "accepted_remote_write_protobuf_messages";

@@ -176,7 +176,7 @@ impl Default for Queue {
 
 impl Decode for Queue {
     fn decode(body: &mut Body<'_>) -> Self {
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[("capacity", "the queue is the log on disk, which max_bytes in the block wal limits")],
         );

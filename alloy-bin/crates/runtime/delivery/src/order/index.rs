@@ -44,24 +44,25 @@ struct Pause {
 impl Index {
     /// Reads the new records of the log, and returns its backlog.
     pub(crate) async fn backlog(&mut self, log: &Sender) -> Backlog {
-        let custody = &log.custody;
+        let endpoint_log = &log.endpoint_log;
         // The order of spans does not matter to any receiver.
-        let end = if log.options.endpoint.takes_spans { 0 } else { custody.written_end() };
-        self.next = custody.next_to_send(self.next);
+        let end = if log.options.endpoint.takes_spans { 0 } else { endpoint_log.written_end() };
+        self.next = endpoint_log.next_to_send(self.next);
         while self.next < end {
-            for item in custody.read(self.next).await {
+            for item in endpoint_log.read(self.next).await {
                 self.next = item.next();
                 if let Item::Record(record) = item
                     && let Some(lane) = record::lane(&record.payload)
                     && (log.is_adopted || is_shared_lane(lane))
-                    && !custody.is_delivered(record.position)
+                    && !endpoint_log.is_delivered(record.position)
                 {
                     self.add(lane, record.position, record.stamp_ms);
                 }
             }
         }
-        self.lanes.retain(|_, records| records.skip_delivered(|position| custody.is_delivered(position)));
-        for (lane, stamp_ms) in log.gate.oldest_held(|position| custody.is_delivered(position)) {
+        self.lanes
+            .retain(|_, records| records.skip_delivered(|position| endpoint_log.is_delivered(position)));
+        for (lane, stamp_ms) in log.gate.oldest_held(|position| endpoint_log.is_delivered(position)) {
             if let Some(records) = self.lanes.get_mut(&lane) {
                 records.oldest_ms = stamp_ms;
             }
@@ -70,7 +71,7 @@ impl Index {
             true => (*lane, records.oldest_ms),
             false => (*lane, records.last_ms),
         });
-        Backlog::new(lanes, custody.state().lag_records, 0)
+        Backlog::new(lanes, endpoint_log.state().lag_records, 0)
     }
 
     fn add(&mut self, lane: u64, position: Position, stamp_ms: u64) {

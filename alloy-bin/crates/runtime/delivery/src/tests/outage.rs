@@ -6,21 +6,21 @@ use std::io::ErrorKind;
 use alloy_wal::{FaultyStorage, Item, Log};
 
 use super::*;
-use crate::custody::Custody;
+use crate::endpoint_log::EndpointLog;
 
 async fn outage(kind: ErrorKind) {
     let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());
     let disk = FaultyStorage::new(1);
     let limits = alloy_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
     let log = Log::open_on(Arc::new(disk.clone()), limits).unwrap();
-    let custody = {
+    let endpoint_log = {
         let options = options(folder.path(), &receiver);
         let form = options.batching.form;
-        Custody::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
+        EndpointLog::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
             .unwrap()
     };
-    let mut trouble = custody.disk_trouble();
-    let accept = async |number| bounded(custody.accept(&[record("a", 7, number)])).await;
+    let mut trouble = endpoint_log.disk_trouble();
+    let accept = async |number| bounded(endpoint_log.accept(&[record("a", 7, number)])).await;
     accept(0).await.unwrap();
     for round in 1..3 {
         disk.fail_every(1, kind);
@@ -33,8 +33,8 @@ async fn outage(kind: ErrorKind) {
         bounded(trouble.wait_for(Option::is_none)).await.unwrap();
         accept(round).await.unwrap();
     }
-    assert_eq!(count(&custody.figures().refused_items), 6, "{kind:?}");
-    let items = custody.read(0).await;
+    assert_eq!(count(&endpoint_log.figures().refused_items), 6, "{kind:?}");
+    let items = endpoint_log.read(0).await;
     assert!(items.iter().all(|item| matches!(item, Item::Record(_))), "{items:?}");
     assert_eq!(items.len(), 3, "{kind:?}: what was refused is not there");
 }
@@ -53,27 +53,27 @@ async fn who_waits_for_a_disk_that_fills_up_is_told_in_time() {
     let disk = FaultyStorage::new(1);
     let limits = alloy_wal::Options { segment_bytes: 64 << 10, spares: 0, ..Default::default() };
     let log = Log::open_on(Arc::new(disk.clone()), limits).unwrap();
-    let custody = {
+    let endpoint_log = {
         let options = options(folder.path(), &receiver);
         let form = options.batching.form;
-        Custody::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
+        EndpointLog::of(Arc::new(log), folder.path(), &options.endpoint.name, &options.log, form.with_points)
             .unwrap()
     };
-    bounded(custody.accept(&[large_record(0)])).await.unwrap();
+    bounded(endpoint_log.accept(&[large_record(0)])).await.unwrap();
     disk.set_capacity(Some(disk.files().iter().map(|(_, bytes)| bytes).sum()));
     let mut taken = 1;
-    while bounded(custody.accept(&[large_record(taken)])).await.is_ok() {
+    while bounded(endpoint_log.accept(&[large_record(taken)])).await.is_ok() {
         taken += 1;
     }
     assert!((5..20).contains(&taken), "{taken} records of 4 KiB in a segment of 64 KiB");
     // Only delivered records make room.
     for position in 0..taken as u64 {
-        custody.acknowledge(position);
+        endpoint_log.acknowledge(position);
     }
-    let mut trouble = custody.disk_trouble();
+    let mut trouble = endpoint_log.disk_trouble();
     bounded(trouble.wait_for(Option::is_none)).await.unwrap();
-    bounded(custody.accept(&[large_record(taken)])).await.unwrap();
-    let items = custody.read(taken as u64).await;
+    bounded(endpoint_log.accept(&[large_record(taken)])).await.unwrap();
+    let items = endpoint_log.read(taken as u64).await;
     assert_eq!(items.len(), 1, "what was refused is not there");
 }
 

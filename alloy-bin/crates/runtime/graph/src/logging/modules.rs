@@ -109,6 +109,8 @@ const MOVED: &[(&str, &str)] = &[
     ("alloy_prometheus::discovery", "alloy_scraping::discovery"),
     ("alloy_prometheus::scraper", "alloy_scraping::scraper"),
     ("alloy_otelcol::tail_sampling::desk", "alloy_otelcol::tail_sampling::trace_buffer"),
+    ("alloy_delivery::custody", "alloy_delivery::endpoint_log"),
+    ("alloy_component::ownership::tenures", "alloy_ownership::periods"),
 ];
 
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths
@@ -125,8 +127,9 @@ pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(
     let released: BTreeMap<String, L> = levels.into_iter().collect();
     let mut levels = released.clone();
     for (old, new) in MOVED {
-        // A name of the code itself has priority over its released path.
-        if let Some(level) = covering(chosen, new).or(covering(&released, old)) {
+        // An exact name has priority, then a module above the code, then one above its released path.
+        let exact = chosen.get(*new).or(chosen.get(*old)).copied();
+        if let Some(level) = exact.or(covering(chosen, new)).or(covering(&released, old)) {
             levels.insert((*new).to_owned(), level);
         }
         for (path, level) in &released {
@@ -223,6 +226,7 @@ mod tests {
         check(&[("alloy_bin::graph", 1)], "alloy_system::storage", 1);
         check(&[("alloy_bin::http_client", 1)], "alloy_http::oauth2", 1);
         check(&[("alloy_bin::kubernetes", 1)], "alloy_kube_client::watcher", 1);
+        check(&[("alloy_delivery", 1), ("alloy_delivery::custody", 2)], "alloy_delivery::endpoint_log", 2);
         // The name of the crate itself covers all of it.
         check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);
         check(&[("alloy_bin::ownership", 1), ("alloy_ownership", 2)], "alloy_ownership::shard", 2);

@@ -1,4 +1,4 @@
-//! A file that this node reads: its tenures, and the batches that may be in transit.
+//! A file that this node reads: its periods, and the batches that may be in transit.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use alloy_cluster::Version;
 use bytes::Bytes;
 
 use super::BATCHES_MAX;
-use super::state::{Lineage, StateRef, Tenure};
+use super::state::{Lineage, OwnershipPeriod, StateRef};
 
 /// A file that this node reads.
 #[derive(Debug)]
 pub(super) struct Acting {
-    /// The tenures, oldest first; the last is the current one.
-    pub(super) tenures: Vec<Tenure>,
+    /// The periods, oldest first; the last is the current one.
+    pub(super) periods: Vec<OwnershipPeriod>,
     pub(super) custody: Option<Bytes>,
     pub(super) custody_ns: i64,
     /// Announced batches by sequence number. Numbers are missing only where nothing is left to deliver.
@@ -45,7 +45,7 @@ pub(super) struct Endpoint {
 
 impl Acting {
     pub(super) fn id(&self) -> u64 {
-        self.tenures.last().map_or(0, |tenure| tenure.id)
+        self.periods.last().map_or(0, |period| period.id)
     }
 
     /// Announces a batch if it is the next one and there is room. Returns true if it was not announced before.
@@ -57,8 +57,8 @@ impl Acting {
             // The file has changed since the batch was announced. The node that had read the old lines may still have
             // them in its log.
             let announced = self.batches.split_off(&sequence).into_values();
-            if let Some(tenure) = self.tenures.last_mut() {
-                tenure.from_ns = tenure.from_ns.max(base_ns - 1);
+            if let Some(period) = self.periods.last_mut() {
+                period.from_ns = period.from_ns.max(base_ns - 1);
             }
             // If that node had read the new file too, its batches from this one on are still repeated.
             self.batches.extend((sequence..).zip(announced.skip_while(|batch| batch.base_ns != base_ns)));
@@ -105,7 +105,7 @@ impl Acting {
     pub(super) fn encode(&self) -> Bytes {
         let state = StateRef {
             is_settled: self.repeats_to.is_none(),
-            tenures: &self.tenures,
+            periods: &self.periods,
             custody: self.custody.as_deref().unwrap_or_default(),
             custody_ns: self.custody_ns,
             batches: self.batches.values().map(|batch| (batch.base_ns, &batch.bytes[..])),

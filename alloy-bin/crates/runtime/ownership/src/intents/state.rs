@@ -1,12 +1,12 @@
 //! The state of a shared file, as members send it to each other and save it.
 //!
 //! ```text
-//! | 2 | settled (u8) | n (u8) | tenure (u64) | from (i64) ... | time of the last line in custody (i64) |
+//! | 2 | settled (u8) | n (u8) | period (u64) | from (i64) ... | time of the last line in custody (i64) |
 //! | position after custody (u8 + bytes) | n (u16) | time of the first line (i64) | batch (u8 + bytes) ...
 //! | key (u64) | source (u64) | delivered (i64) | n (u8) | former key (u64) ... | n (u8) | until (i64) | labels ...
 //! ```
 //! The batches may be in transit, oldest first; all lines before the first of them are delivered. `from` is the time
-//! after which lines belong to that tenure or a later one. It never decreases from one tenure to the next.
+//! after which lines belong to that period or a later one. It never decreases from one period to the next.
 //!
 //! The last line is the [`Lineage`]. Members below version 3 of the protocol neither write nor read it.
 
@@ -24,18 +24,18 @@ const LABELS_BYTES_MAX: usize = 8 << 10;
 
 /// One period of ownership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Tenure {
-    /// The tenure's number; later tenures have larger numbers.
+pub(crate) struct OwnershipPeriod {
+    /// The period's number; later periods have larger numbers.
     pub(crate) id: u64,
-    /// Lines with a later time are delivered in this tenure or a later one.
+    /// Lines with a later time are delivered in this period or a later one.
     pub(super) from_ns: i64,
 }
 
 /// A decoded state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// The tenures, oldest first.
-    pub(crate) tenures: Vec<Tenure>,
+    /// The periods, oldest first.
+    pub(crate) periods: Vec<OwnershipPeriod>,
     pub(crate) custody: Option<Bytes>,
     pub(crate) custody_ns: i64,
     pub(crate) batches: Vec<(i64, Bytes)>,
@@ -63,14 +63,14 @@ impl State {
             return None;
         }
         state.try_get_u8().ok()?;
-        let tenures = take_tenures(&mut state)?;
+        let periods = take_periods(&mut state)?;
         let custody_ns = state.try_get_i64_le().ok()?;
         let custody = Some(take_bytes(&mut state)?).filter(|custody| !custody.is_empty());
         let mut batches = Vec::new();
         for _ in 0..state.try_get_u16_le().ok()? {
             batches.push((state.try_get_i64_le().ok()?, take_bytes(&mut state)?));
         }
-        Some(State { tenures, custody, custody_ns, batches, lineage: Lineage::decode(state) })
+        Some(State { periods, custody, custody_ns, batches, lineage: Lineage::decode(state) })
     }
 
     /// Returns true if the state says where to continue. That of a file which nobody could open does not.
@@ -78,9 +78,9 @@ impl State {
         self.custody.is_some() || !self.batches.is_empty()
     }
 
-    /// Returns the number of the last tenure, or 0 if there was none.
-    pub(crate) fn last_tenure(&self) -> u64 {
-        self.tenures.last().map_or(0, |tenure| tenure.id)
+    /// Returns the number of the last period, or 0 if there was none.
+    pub(crate) fn last_period(&self) -> u64 {
+        self.periods.last().map_or(0, |period| period.id)
     }
 
     /// Returns the times of the last batch that is delivered and of the last that is announced.
@@ -93,18 +93,18 @@ impl State {
     }
 
     /// Returns true if continuing from this state repeats fewer lines than from the other: the other is an earlier
-    /// copy of this one, or both descend from one tenure and more lines were delivered under this one.
+    /// copy of this one, or both descend from one period and more lines were delivered under this one.
     /// Batches that the other one repeats with their times do not count.
     pub(crate) fn is_further_than(&self, other: &State) -> bool {
         let (Some(own), Some(others)) = (self.progress(), other.progress()) else { return false };
-        let has = |id: u64| self.tenures.iter().any(|tenure| tenure.id == id);
-        match has(other.last_tenure()) {
+        let has = |id: u64| self.periods.iter().any(|period| period.id == id);
+        match has(other.last_period()) {
             true => own > others,
             false => {
                 let is_repeated = other.batches.iter().any(|(base_ns, _)| *base_ns == own.delivered_ns);
                 own.delivered_ns > others.delivered_ns
                     && !is_repeated
-                    && other.tenures.iter().any(|tenure| has(tenure.id))
+                    && other.periods.iter().any(|period| has(period.id))
             }
         }
     }
@@ -121,7 +121,7 @@ pub(crate) struct Progress {
 pub(crate) struct StateRef<'a, B> {
     /// False while inherited batches are being repeated.
     pub(crate) is_settled: bool,
-    pub(crate) tenures: &'a [Tenure],
+    pub(crate) periods: &'a [OwnershipPeriod],
     pub(crate) custody: &'a [u8],
     pub(crate) custody_ns: i64,
     pub(crate) batches: B,
@@ -131,10 +131,10 @@ pub(crate) struct StateRef<'a, B> {
 impl<'a, B: ExactSizeIterator<Item = (i64, &'a [u8])>> StateRef<'a, B> {
     pub(crate) fn encode(self) -> Bytes {
         let labels = self.lineage.labels.iter().map(|(_, labels)| 10 + labels.as_ref().packed().len());
-        let lists = self.tenures.len() * 16 + self.batches.len() * 71 + self.lineage.former_keys.len() * 8;
+        let lists = self.periods.len() * 16 + self.batches.len() * 71 + self.lineage.former_keys.len() * 8;
         let mut out = BytesMut::with_capacity(40 + self.custody.len() + lists + labels.sum::<usize>());
         out.put_slice(&[VERSION, u8::from(self.is_settled)]);
-        put_tenures(&mut out, self.tenures);
+        put_periods(&mut out, self.periods);
         out.put_i64_le(self.custody_ns);
         put_bytes(&mut out, self.custody);
         out.put_u16_le(self.batches.len() as u16);
@@ -155,7 +155,7 @@ impl Lineage {
         Lineage { key, source, delivered_ns: i64::MIN, former_keys: Vec::new(), labels }
     }
 
-    /// Makes a new lineage continue that of the state with which its tenure begins.
+    /// Makes a new lineage continue that of the state with which its period begins.
     pub(super) fn inherit(&mut self, state: &State) {
         let Some(earlier) = &state.lineage else { return };
         self.delivered_ns = earlier.delivered_ns;
@@ -218,17 +218,18 @@ impl Lineage {
     }
 }
 
-pub(super) fn put_tenures(out: &mut BytesMut, tenures: &[Tenure]) {
-    out.put_u8(tenures.len() as u8);
-    for tenure in tenures {
-        out.put_u64_le(tenure.id);
-        out.put_i64_le(tenure.from_ns);
+pub(super) fn put_periods(out: &mut BytesMut, periods: &[OwnershipPeriod]) {
+    out.put_u8(periods.len() as u8);
+    for period in periods {
+        out.put_u64_le(period.id);
+        out.put_i64_le(period.from_ns);
     }
 }
 
-pub(super) fn take_tenures(bytes: &mut impl Buf) -> Option<Vec<Tenure>> {
+pub(super) fn take_periods(bytes: &mut impl Buf) -> Option<Vec<OwnershipPeriod>> {
     let count = bytes.try_get_u8().ok()?;
-    let one = |_| Some(Tenure { id: bytes.try_get_u64_le().ok()?, from_ns: bytes.try_get_i64_le().ok()? });
+    let one =
+        |_| Some(OwnershipPeriod { id: bytes.try_get_u64_le().ok()?, from_ns: bytes.try_get_i64_le().ok()? });
     (0..count).map(one).collect()
 }
 

@@ -10,7 +10,7 @@ use alloy_cluster::{
     Activity, Event, HandoverOptions, Member, Node, NodeName, Phase, Rendezvous, Trust, View,
 };
 
-use super::super::tenures::put;
+use super::super::periods::put;
 use super::*;
 use world::simulate;
 
@@ -71,7 +71,7 @@ impl Place {
 
 #[derive(Debug)]
 struct Reader {
-    tenure: u64,
+    period: u64,
     sequence: u64,
     place: Place,
     repeats: VecDeque<Range>,
@@ -154,32 +154,32 @@ fn without_intents_lines_are_lost_and_doubled() {
 fn more_batches_than_are_announced_at_once_leave_none_out() {
     let (key, endpoint, now) = (7, 0, Instant::now());
     let all = 3 * BATCHES_MAX as u64;
-    let lines = |tenure, sequence: u64| Lines {
+    let lines = |period, sequence: u64| Lines {
         component: "files".into(),
         key,
-        tenure,
+        tenure: period,
         sequence,
         base_ns: 1_000 + 10 * sequence as i64,
         batch: Bytes::copy_from_slice(&sequence.to_le_bytes()),
     };
     for seed in seeds() {
         let (mut chance, mut intents) = (Chance(seed), Intents::default());
-        let tenure = intents.begin(Lineage::new(key, key, None), None, 0, 1);
+        let period = intents.begin(Lineage::new(key, key, None), None, 0, 1);
         let (mut accepted, mut delivered) = (0, 0);
         while delivered < all {
             if accepted < all && chance.below(3) > 0 {
-                let (position, last_ns) = (lines(tenure, accepted).batch, 999 + 10 * accepted as i64);
-                let offered = Some((accepted, lines(tenure, accepted).base_ns));
+                let (position, last_ns) = (lines(period, accepted).batch, 999 + 10 * accepted as i64);
+                let offered = Some((accepted, lines(period, accepted).base_ns));
                 intents.handle_custody(key, position, last_ns, offered);
                 // Some batches never become a record, because all their lines are dropped on the way.
                 if accepted % 5 < 4 {
-                    intents.handle_accepted(endpoint, &lines(tenure, accepted));
+                    intents.handle_accepted(endpoint, &lines(period, accepted));
                 }
                 accepted += 1;
             } else if delivered < accepted {
                 if delivered % 5 < 4 {
-                    intents.handle_waits(now, &lines(tenure, delivered), Some(endpoint));
-                    intents.handle_delivered(endpoint, &lines(tenure, delivered));
+                    intents.handle_waits(now, &lines(period, delivered), Some(endpoint));
+                    intents.handle_delivered(endpoint, &lines(period, delivered));
                 }
                 delivered += 1;
             }

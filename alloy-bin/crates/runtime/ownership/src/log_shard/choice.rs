@@ -59,12 +59,12 @@ impl Candidate {
     /// Returns true if this state has taken the place of the other one, which has another key.
     fn continues(&self, other: &Candidate) -> bool {
         let former_keys = self.state.lineage.as_ref().map_or(&[][..], |lineage| &lineage.former_keys);
-        former_keys.contains(&other.key) && self.state.last_tenure() > other.state.last_tenure()
+        former_keys.contains(&other.key) && self.state.last_period() > other.state.last_period()
     }
 
     /// Returns a value that is larger for newer states.
     fn recency(&self) -> (u64, i64) {
-        (self.state.last_tenure(), self.state.custody_ns)
+        (self.state.last_period(), self.state.custody_ns)
     }
 
     /// Returns the number of these labels that the state's lines have too.

@@ -39,7 +39,7 @@ impl Decode for Options {
         for name in UNSUPPORTED_FLAGS {
             only(body, name, &false);
         }
-        alloy_config::meaningless(
+        alloy_config::ignore_with_warning(
             body,
             &[("scrape_failure_log_file", "the agent's log and the targets' page have the errors")],
         );

@@ -17,10 +17,10 @@ pub(super) fn bars(rows: &[(String, usize, f64)]) -> Markup {
     let most = rows.iter().map(|(_, keys, even)| (*keys as f64).max(*even)).fold(1.0, f64::max);
     let rail = WIDTH - NAME - 70;
     let x = |figure: f64| NAME + (figure / most * rail as f64) as usize;
-    let told: Vec<String> = rows.iter().map(|(name, keys, _)| format!("{name} {keys}")).collect();
+    let description: Vec<String> = rows.iter().map(|(name, keys, _)| format!("{name} {keys}")).collect();
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (rows.len() * ROW) } width=(WIDTH) role="img"
-            aria-label={ "Keys of each active member: " (told.join(", ")) } {
+            aria-label={ "Keys of each active member: " (description.join(", ")) } {
             @for (index, (name, keys, even)) in rows.iter().enumerate() {
                 text x="0" y=(index * ROW + 18) { (shortened(name, 18)) }
                 rect .rail x=(NAME) y=(index * ROW + 4) width=(rail) height=(ROW - 8) {}
@@ -93,7 +93,7 @@ pub(super) fn path_of(id: &str) -> String {
 }
 
 /// Draws a value over time, the newest point at the right.
-pub(super) fn line(points: &[f64], told: &str) -> Markup {
+pub(super) fn line(points: &[f64], description: &str) -> Markup {
     const HEIGHT: f64 = 36.0;
     const LENGTH: f64 = 240.0;
     let most = points.iter().copied().fold(1.0, f64::max);
@@ -103,7 +103,7 @@ pub(super) fn line(points: &[f64], told: &str) -> Markup {
     };
     let points: Vec<String> = points.iter().enumerate().map(place).collect();
     html! {
-        svg viewBox={ "0 0 " (LENGTH) " " (HEIGHT) } width=(LENGTH) height=(HEIGHT) role="img" aria-label=(told) {
+        svg viewBox={ "0 0 " (LENGTH) " " (HEIGHT) } width=(LENGTH) height=(HEIGHT) role="img" aria-label=(description) {
             polyline .lag points=(points.join(" ")) {}
         }
     }

@@ -39,7 +39,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
         @for (labels, lag) in &logs {
             @let (used, most) = (of(&disk, labels), of(&limit, labels));
-            h2 .mono { (told(labels)) }
+            h2 .mono { (label_values(labels)) }
             dl {
                 @if let Some(reason) = refusal(&refusals, labels) {
                     dt { "Endpoint" } dd { (state_word(reason, "bad")) }
@@ -70,7 +70,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
             p { "What waits in them is not sent. The agent's log says for each how to deliver or remove it." }
             dl {
                 @for (labels, records) in &unowned {
-                    dt .mono { (told(labels)) } dd { (state_word(&format!("{records} records"), "bad")) }
+                    dt .mono { (label_values(labels)) } dd { (state_word(&format!("{records} records"), "bad")) }
                 }
             }
         }
@@ -114,7 +114,7 @@ fn refusal(refusals: &BTreeMap<String, f64>, labels: &str) -> Option<&'static st
 }
 
 /// Formats `{a="b",c="d"}` as `b, d`.
-fn told(labels: &str) -> String {
+fn label_values(labels: &str) -> String {
     let values: Vec<&str> = labels.split('"').skip(1).step_by(2).filter(|value| *value != "/").collect();
     values.join(", ")
 }
@@ -146,6 +146,9 @@ mod tests {
 
     #[test]
     fn a_log_is_told_of_by_its_labels() {
-        assert_eq!(told(r#"{component_id="a.b",component_path="/",url="http://x/y"}"#), "a.b, http://x/y");
+        assert_eq!(
+            label_values(r#"{component_id="a.b",component_path="/",url="http://x/y"}"#),
+            "a.b, http://x/y"
+        );
     }
 }

@@ -16,7 +16,7 @@ use super::*;
 use crate::{Encoding, Limits};
 use alloy_component::Target;
 use alloy_component::{ConsumeError, Consumer};
-use alloy_ownership::BegunTenure;
+use alloy_ownership::BegunPeriod;
 use table::Table;
 
 mod arguments;

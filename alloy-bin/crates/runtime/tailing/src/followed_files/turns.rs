@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::targets::Named;
 use crate::{Bookmarks, Position};
-use alloy_ownership::{BegunTenure, Keeper, LogShard, OwnPositions, Turn};
+use alloy_ownership::{BegunPeriod, Keeper, LogShard, OwnPositions, Turn};
 
 /// The functions of a [`LogShard`] that the component needs.
 pub(super) trait Turns: Send + Sync {
@@ -17,7 +17,7 @@ pub(super) trait Turns: Send + Sync {
     fn next(&mut self) -> impl Future<Output = Turn> + Send;
     /// Returns a keeper if the positions belong to a cluster.
     fn keeper(&self) -> Option<Keeper>;
-    fn begin(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunTenure>;
+    fn begin(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunPeriod>;
     fn progress(&self, key: u64, position: Position, sequence: u64);
     fn stopped(&self, key: u64, state: Option<Bytes>);
     fn stopped_for_good(&self, key: u64, state: Option<Bytes>);
@@ -43,8 +43,8 @@ impl Turns for LogShard {
         self.shares_positions().then(|| self.shard().keeper())
     }
 
-    fn begin(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunTenure> {
-        self.begin_tenure(key, state, from_ns)
+    fn begin(&self, key: u64, state: Option<&Bytes>, from_ns: i64) -> Option<BegunPeriod> {
+        self.begin_period(key, state, from_ns)
     }
 
     fn progress(&self, key: u64, position: Position, sequence: u64) {
@@ -53,7 +53,7 @@ impl Turns for LogShard {
     }
 
     fn stopped(&self, key: u64, state: Option<Bytes>) {
-        self.shard().end_tenure(key, state);
+        self.shard().end_period(key, state);
     }
 
     fn stopped_for_good(&self, key: u64, state: Option<Bytes>) {

@@ -41,7 +41,7 @@ pub(super) struct Follower {
     /// A limit for the number of logs that are opened at the same time, to protect the API server.
     pub(super) begins: Arc<Semaphore>,
     /// The number of the ownership period, if the container is shared.
-    pub(super) tenure: Option<u64>,
+    pub(super) period: Option<u64>,
     pub(super) position: Option<Position>,
     /// The number of lines in each of the next batches. Another node may already have sent these
     /// batches, so they must come out the same.
@@ -319,10 +319,10 @@ impl Follower {
         entries.iter().for_each(|entry| behind.take(entry.timestamp_ns));
         let base_ns = entries.first().map_or(0, |entry| entry.timestamp_ns);
         let count = entries.len();
-        let origin = self.tenure.map(|tenure| Origin {
+        let origin = self.period.map(|period| Origin {
             component: self.reader.component.clone(),
             key: self.reader.key,
-            tenure,
+            tenure: period,
             sequence: self.sequence,
             base_ns,
             batch: before.encode(count as u32),

@@ -53,7 +53,7 @@ fn follow(url: &str, position: Option<Position>) -> Following {
         labels: watch::Sender::new(container.labels.clone()).subscribe(),
         container,
         begins: Arc::new(Semaphore::new(1)),
-        tenure: None,
+        period: None,
         position,
         repeats: Default::default(),
         sequence: 0,

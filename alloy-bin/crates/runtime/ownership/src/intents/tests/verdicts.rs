@@ -2,8 +2,15 @@
 
 use super::*;
 
-fn lines(key: u64, tenure: u64, sequence: u64, base_ns: i64) -> Lines {
-    Lines { component: "files".into(), key, tenure, sequence, base_ns, batch: base_ns.to_string().into() }
+fn lines(key: u64, period: u64, sequence: u64, base_ns: i64) -> Lines {
+    Lines {
+        component: "files".into(),
+        key,
+        tenure: period,
+        sequence,
+        base_ns,
+        batch: base_ns.to_string().into(),
+    }
 }
 
 fn lineage(key: u64, job: &str) -> Lineage {
@@ -11,16 +18,16 @@ fn lineage(key: u64, job: &str) -> Lineage {
 }
 
 /// Reads batches with these times into the log of an endpoint that is away.
-fn read(intents: &mut Intents, key: u64, tenure: u64, times: &[i64]) {
+fn read(intents: &mut Intents, key: u64, period: u64, times: &[i64]) {
     for (sequence, base_ns) in (0..).zip(times.iter().copied()) {
-        let lines = lines(key, tenure, sequence, base_ns);
+        let lines = lines(key, period, sequence, base_ns);
         intents.handle_custody(key, lines.batch.clone(), base_ns - 1, Some((sequence, base_ns)));
         intents.handle_accepted(0, &lines);
         intents.handle_custody(key, "end".into(), base_ns, None);
     }
 }
 
-/// Returns the state of key 1, whose tenure 1 has left batches with these times in its log.
+/// Returns the state of key 1, whose period 1 has left batches with these times in its log.
 fn left_with(times: &[i64]) -> Bytes {
     let mut intents = Intents::default();
     intents.begin(lineage(1, "a"), None, 0, 1);
@@ -67,7 +74,7 @@ fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() 
 }
 
 #[test]
-fn records_of_a_tenure_that_has_lost_against_another_are_dropped() {
+fn records_of_a_period_that_has_lost_against_another_are_dropped() {
     let (mut intents, now) = (Intents::default(), Instant::now());
     intents.begin(lineage(1, "a"), None, 0, 1);
     intents.handle_custody(1, "end".into(), 100, None);

@@ -204,7 +204,7 @@ impl World {
                     let custody = inherited.custody.map(Place::decode);
                     let known = repeats.pop_front().or(custody).or(machine.bookmarks.get(&key).copied());
                     let place = known.unwrap_or(Place { last_ns: i64::MIN, ..Place::default() });
-                    let tenure = life.intents.begin(
+                    let period = life.intents.begin(
                         Lineage::new(key, key, None),
                         state.as_ref(),
                         place.last_ns,
@@ -212,7 +212,7 @@ impl World {
                     );
                     put(&mut life.handover, &mut life.intents, now, key);
                     let repeats = repeats.into_iter().filter_map(|place| place.offered).collect();
-                    let reader = Reader { tenure, sequence: 0, place, repeats, taken: 0, is_stopping: false };
+                    let reader = Reader { period, sequence: 0, place, repeats, taken: 0, is_stopping: false };
                     assert!(life.readers.insert(key, reader).is_none(), "a key is started once");
                 }
                 Event::Stop { key } => {
@@ -249,7 +249,7 @@ impl World {
             let lines = Lines {
                 component: "files".into(),
                 key,
-                tenure: reader.tenure,
+                tenure: reader.period,
                 sequence: reader.sequence,
                 base_ns: offered.base_ns,
                 batch: reader.place.encode(),

@@ -57,7 +57,7 @@ impl Turns for Table {
         }
     }
 
-    fn begin(&self, _key: u64, _state: Option<&Bytes>, _from_ns: i64) -> Option<BegunTenure> {
+    fn begin(&self, _key: u64, _state: Option<&Bytes>, _from_ns: i64) -> Option<BegunPeriod> {
         None
     }
 

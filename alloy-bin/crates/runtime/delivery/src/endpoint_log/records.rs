@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use alloy_wal::{Item, Position, Read, Record, Wal};
 
-use super::Custody;
+use super::EndpointLog;
 use crate::bases::{COMPLETE_BYTES, Limits};
 use crate::keeper::Round;
 use crate::record::Refers;
 use crate::{Piece, Rejection};
 
-impl Custody {
+impl EndpointLog {
     /// Stages the pieces as records, and returns their positions.
     pub(super) fn stage(
         &self,

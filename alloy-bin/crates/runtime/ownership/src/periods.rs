@@ -1,4 +1,4 @@
-//! The tenures of shared files. Components that read such files report their positions here, and
+//! The ownership periods of shared files. Components that read such files report their positions here, and
 //! the logs that receive the lines ask here whether they may still send them.
 
 use std::sync::Arc;
@@ -36,21 +36,21 @@ impl Ownership {
     }
 
     /// Returns the interface for the log of one endpoint.
-    pub fn tenures(&self) -> Tenures {
+    pub fn owner_fence(&self) -> OwnerFence {
         static ENDPOINTS: AtomicUsize = AtomicUsize::new(0);
         let endpoint = ENDPOINTS.fetch_add(1, Ordering::Relaxed);
-        Tenures { ownership: self.clone(), endpoint, since: Instant::now() }
+        OwnerFence { ownership: self.clone(), endpoint, since: Instant::now() }
     }
 }
 
 impl Shard {
-    /// Begins a tenure of a key with the state of its turn, or without a state, with lines later
-    /// than `from_ns`. Returns the tenure's id, or `None` if the file is not shared.
-    pub fn begin_tenure(&self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> Option<u64> {
+    /// Begins an ownership period of a key with the state of its turn, or without a state, with lines later
+    /// than `from_ns`. Returns the period's id, or `None` if the file is not shared.
+    pub fn begin_period(&self, key: u64, state: Option<&Bytes>, from_ns: i64, now_ns: i64) -> Option<u64> {
         self.begin_lineage(Lineage::new(key, key, None), state, from_ns, now_ns)
     }
 
-    /// Does the same as [`Shard::begin_tenure`] for the key of a lineage.
+    /// Does the same as [`Shard::begin_period`] for the key of a lineage.
     pub(super) fn begin_lineage(
         &self,
         lineage: Lineage,
@@ -61,9 +61,9 @@ impl Shard {
         let key = lineage.key;
         (self.core.sharing == Sharing::Clustered).then(|| {
             self.core.change_both(|handover, intents, now| {
-                let tenure = intents.begin(lineage, state, from_ns, now_ns);
+                let period = intents.begin(lineage, state, from_ns, now_ns);
                 put(handover, intents, now, key);
-                tenure
+                period
             })
         })
     }
@@ -92,9 +92,9 @@ impl Shard {
         });
     }
 
-    /// Ends a tenure because the key is stopped. From now on, the lines that are still in the logs
+    /// Ends a period because the key is stopped. From now on, the lines that are still in the logs
     /// belong to the next owner.
-    pub fn end_tenure(&self, key: u64, position: Option<Bytes>) {
+    pub fn end_period(&self, key: u64, position: Option<Bytes>) {
         self.core.forget_notes(key);
         self.core.change_both(|handover, intents, now| {
             let state = intents.end(key).or(position);
@@ -141,19 +141,19 @@ fn wait_for(
 
 /// The interface for the log of one endpoint, which asks before it sends lines of shared files.
 #[derive(Clone)]
-pub struct Tenures {
+pub struct OwnerFence {
     ownership: Ownership,
     endpoint: usize,
     since: Instant,
 }
 
-impl std::fmt::Debug for Tenures {
+impl std::fmt::Debug for OwnerFence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Tenures").field("endpoint", &self.endpoint).finish_non_exhaustive()
     }
 }
 
-impl Tenures {
+impl OwnerFence {
     /// Reports that a record is about to be written to the log.
     pub fn accepted(&self, lines: &Lines) {
         self.change(lines, |intents, _| intents.handle_accepted(self.endpoint, lines));

@@ -4,20 +4,20 @@ use async_trait::async_trait;
 
 use super::{Clear, Clearance};
 use alloy_formats::telemetry::Origin;
-use alloy_ownership::Tenures;
+use alloy_ownership::OwnerFence;
 
 #[async_trait]
-impl Clearance for Tenures {
+impl Clearance for OwnerFence {
     fn accepted(&self, origin: &Origin) {
-        Tenures::accepted(self, origin);
+        OwnerFence::accepted(self, origin);
     }
 
     fn withdrawn(&self, origin: &Origin) {
-        Tenures::withdrawn(self, origin);
+        OwnerFence::withdrawn(self, origin);
     }
 
     fn waits(&self, origin: &Origin) {
-        Tenures::waits(self, origin);
+        OwnerFence::waits(self, origin);
     }
 
     fn try_clear(&self, origin: &Origin) -> Option<Clear> {
@@ -29,7 +29,7 @@ impl Clearance for Tenures {
     }
 
     fn delivered(&self, origin: &Origin) {
-        Tenures::delivered(self, origin);
+        OwnerFence::delivered(self, origin);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
-//! disk: the thread in `keeper.rs` does. `custody/accepting.rs` stores records,
-//! and `custody/records.rs` makes records of pieces, and pieces of records.
+//! disk: the thread in `keeper.rs` does. `endpoint_log/accepting.rs` stores records,
+//! and `endpoint_log/records.rs` makes records of pieces, and pieces of records.
 
 mod accepting;
 mod records;
@@ -52,7 +52,7 @@ const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The log of one endpoint.
-pub(super) struct Custody {
+pub(super) struct EndpointLog {
     wal: Arc<Log>,
     consumer: ConsumerId,
     /// The records that others refer to, if the log has such records.
@@ -101,7 +101,7 @@ impl LogLimiter {
     }
 }
 
-impl Custody {
+impl EndpointLog {
     /// Opens or creates the log in a directory. `name` is the endpoint's name.
     /// With `with_points`, records refer to earlier ones for their series.
     pub(super) fn open(
@@ -112,7 +112,7 @@ impl Custody {
     ) -> anyhow::Result<Self> {
         let of = || format!("cannot open the log {}", directory.display());
         let log = open_log(directory, name, limits, with_points.is_some()).with_context(of)?;
-        Custody::of(log, directory, name, limits, with_points).with_context(of)
+        EndpointLog::of(log, directory, name, limits, with_points).with_context(of)
     }
 
     /// Takes a log that is already open, and starts the thread that maintains it.
@@ -124,21 +124,21 @@ impl Custody {
         with_points: Option<WithPoints>,
     ) -> anyhow::Result<Self> {
         let share = budget::join(&wal, limits)?;
-        let mut custody = Custody::start(wal, directory, name, limits, with_points)?;
-        custody._share = Some(share);
-        Ok(custody)
+        let mut endpoint_log = EndpointLog::start(wal, directory, name, limits, with_points)?;
+        endpoint_log._share = Some(share);
+        Ok(endpoint_log)
     }
 
     /// Opens or creates an adopted log. It has the counters of the endpoint's own log.
-    pub(super) fn open_adopted(options: &Options, own: &Custody) -> anyhow::Result<Self> {
+    pub(super) fn open_adopted(options: &Options, own: &EndpointLog) -> anyhow::Result<Self> {
         let Options { directory, endpoint, log: limits, batching, .. } = options;
         let of = || format!("cannot open the log {}", directory.display());
         let with_points = batching.form.with_points;
         let log = open_log(directory, &endpoint.name, limits, with_points.is_some()).with_context(of)?;
-        let mut custody =
-            Custody::start(log, directory, &endpoint.name, limits, with_points).with_context(of)?;
-        custody.figures = own.figures.clone();
-        Ok(custody)
+        let mut endpoint_log =
+            EndpointLog::start(log, directory, &endpoint.name, limits, with_points).with_context(of)?;
+        endpoint_log.figures = own.figures.clone();
+        Ok(endpoint_log)
     }
 
     fn start(
@@ -168,7 +168,7 @@ impl Custody {
             let _end = end;
             thread_keeper.keep(&thread_wal);
         })?;
-        Ok(Custody {
+        Ok(EndpointLog {
             wal,
             acknowledged: watch::Sender::default(),
             note: AsyncMutex::default(),
@@ -382,7 +382,7 @@ impl Custody {
     }
 }
 
-impl Drop for Custody {
+impl Drop for EndpointLog {
     /// Ends the thread also without an orderly close. This waits for the thread, because the log
     /// must be released before it is opened again. The wait is limited, because this may be a
     /// thread of the async runtime and the disk may hang.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use alloy_wal::{Position, Wal};
 
-use super::{Custody, now_ms};
+use super::{EndpointLog, now_ms};
 use crate::keeper::Round;
 use crate::metrics::add;
 use crate::{Error, Piece};
@@ -19,7 +19,7 @@ const FAILED: &str = "the folder of the log is gone; the agent must be started a
 /// The error text of a log that is closed.
 const CLOSED: &str = "the log is closed";
 
-impl Custody {
+impl EndpointLog {
     /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one
     /// batch of the log are stored group by group: if a group after the first is refused, its items
     /// are counted and lost, since the source cannot take back a part.
