@@ -10,9 +10,9 @@ use alloy_formats::telemetry::{Lanes, SampleBatch, SeriesId};
 
 /// The series of the last batch of each lane.
 #[derive(Default)]
-pub(super) struct KnownSeries(Mutex<Lanes<Known>>);
+pub(super) struct KnownSeries(Mutex<Lanes<KeptSeries>>);
 
-struct Known {
+struct KeptSeries {
     before: SeriesId,
     after: SeriesId,
     /// The places of the series that were kept.
@@ -34,7 +34,7 @@ impl KnownSeries {
         Some((known.after, kept.collect::<Option<Vec<_>>>()?.concat()))
     }
 
-    fn note(&self, lane: u64, known: Known, now: Instant) {
+    fn note(&self, lane: u64, known: KeptSeries, now: Instant) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(lane, known, now);
     }
 }
@@ -59,7 +59,7 @@ impl Relabeler {
         });
         let after = SeriesId::new();
         kept.set_series_id(after);
-        self.known.note(lane, Known { before: series, after, kept: ranges.into() }, now);
+        self.known.note(lane, KeptSeries { before: series, after, kept: ranges.into() }, now);
         kept
     }
 }

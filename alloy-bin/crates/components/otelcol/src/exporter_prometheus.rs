@@ -3,11 +3,11 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
-//! | `recurrence.rs` | recognizes messages with the series of the last one |
+//! | `known_series.rs` | recognizes messages with the series of the last one |
 //! | `sharing.rs` | in a cluster, passes each resource to the member that writes its series |
 //! | `writers.rs` | the members that can write for each other |
 
-mod recurrence;
+mod known_series;
 mod sharing;
 mod writers;
 
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use self::recurrence::{Next, Recurrence};
+use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
 use crate::otlp::DebugMetrics;
 use alloy_component::{
@@ -106,7 +106,7 @@ struct Share {
 /// The state of the resources that are processed one after the other.
 #[derive(Default)]
 struct Turn {
-    recurrences: Lanes<Recurrence>,
+    known_series: Lanes<KnownSeries>,
     /// In a cluster, the latest timestamp of each resource, by the hash of its attributes.
     latest_ms: Lanes<i64>,
 }
@@ -168,11 +168,11 @@ impl Bridge {
         batch: &OtlpBatch,
         (index, resource): (usize, &Resource<'_>),
         (writer, options): (Writer, PrometheusOptions),
-        recurrence: &mut Recurrence,
+        known_series: &mut KnownSeries,
         was_read: &Arc<AtomicBool>,
     ) -> Translated {
         let now = Instant::now();
-        let next = recurrence.look(resource, options, now);
+        let next = known_series.look(resource, options, now);
         if let Next::Again(series, points) = next {
             let (body, was_read) = (batch.body.clone(), was_read.clone());
             let lane = resource.lane;
@@ -190,7 +190,7 @@ impl Bridge {
             resource.translate_as(writer, options, &deltas, now)
         };
         if let Next::Expect(read) = next {
-            recurrence.expect(&mut translated, &read, now);
+            known_series.expect(&mut translated, &read, now);
         }
         translated
     }
@@ -205,10 +205,10 @@ impl Bridge {
                 resource.lane = shared_lane(resource.lane ^ share.destination);
             }
             let mut turn = self.turns[(resource.lane % TURNS as u64) as usize].lock().await;
-            let mut recurrence = turn.recurrences.remove(resource.lane).unwrap_or_default();
+            let mut known_series = turn.known_series.remove(resource.lane).unwrap_or_default();
             let was_read = Arc::new(AtomicBool::new(false));
             let mut translated =
-                self.translate(batch, (index, &resource), (writer, options), &mut recurrence, &was_read);
+                self.translate(batch, (index, &resource), (writer, options), &mut known_series, &was_read);
             if share.is_some() && turn.is_late(&resource, &translated.samples) {
                 // The connectors of all members send the same resources. Their series differ, except for these.
                 let options = PrometheusOptions { target_info: false, scope_info: false, ..options };
@@ -219,10 +219,10 @@ impl Bridge {
             if !translated.samples.is_empty() {
                 taken = next.offer(&translated.samples).await;
                 if was_read.load(Ordering::Relaxed) {
-                    recurrence.was_read();
+                    known_series.was_read();
                 }
             }
-            turn.recurrences.insert(resource.lane, recurrence, Instant::now());
+            turn.known_series.insert(resource.lane, known_series, Instant::now());
             // If a later resource is refused, the sender repeats the whole message. The repeated
             // message gives the same samples, so no series gets a value twice.
             taken?;

@@ -15,7 +15,7 @@
 //! | `known_pages.rs` | the text of pages, which similar targets share |
 //! | `page.rs` | page -> samples with the target's labels |
 //! | `policy.rs` | the rules for accepting pages |
-//! | `recurrence.rs` | pages with the series of the page before: only their values are read |
+//! | `known_series.rs` | pages with the series of the page before: only their values are read |
 //! | `repeats.rs` | series that occur twice on a page |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
@@ -34,10 +34,10 @@ mod fetch;
 mod in_flight;
 mod inflate;
 mod known_pages;
+mod known_series;
 mod metrics;
 mod page;
 mod policy;
-mod recurrence;
 mod repeats;
 mod schedule;
 pub mod scraper;

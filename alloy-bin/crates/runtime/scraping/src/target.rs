@@ -9,9 +9,9 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::fetch::{Fetcher, Packed, TooLarge};
+use super::known_series::{KnownSeries, Points};
 use super::metrics::ScrapeMetrics;
 use super::page::{Counts, Reading};
-use super::recurrence::{Points, Recurrence};
 use super::schedule::{Clocks, Schedule, Step, Turn, now_ms, past_full_ms};
 use super::settings::{Settings, own_fingerprints};
 use super::shared_target::{Discard, SharedTarget};
@@ -250,7 +250,7 @@ struct TargetScraper {
     receivers: Fanout<SampleBatch>,
     figures: Arc<ScrapeMetrics>,
     staleness: Staleness,
-    recurrence: Recurrence,
+    known_series: KnownSeries,
     /// The settings with which the series of the last slot were read. Set only until the first slot
     /// with the current settings.
     read_before: Option<(Arc<Spec>, Arc<Settings>)>,
@@ -270,7 +270,7 @@ impl TargetScraper {
         receivers: Fanout<SampleBatch>,
         figures: Arc<ScrapeMetrics>,
     ) -> Self {
-        let (staleness, recurrence, read_before) = (Staleness::default(), Recurrence::default(), None);
+        let (staleness, known_series, read_before) = (Staleness::default(), KnownSeries::default(), None);
         let (failing, logged_left_out) = (false, [false; 2]);
         TargetScraper {
             spec,
@@ -279,7 +279,7 @@ impl TargetScraper {
             receivers,
             figures,
             staleness,
-            recurrence,
+            known_series,
             read_before,
             shared: None,
             failing,
@@ -340,7 +340,7 @@ impl TargetScraper {
             self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
         }
-        self.recurrence.taken();
+        self.known_series.taken();
         self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
         let error =
             wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
@@ -386,7 +386,7 @@ impl TargetScraper {
         // Rules make other series of those on the page.
         let is_plain = ahead == 0 && self.settings.rules.relabeler().is_none();
         let page = self.staleness.same_page().filter(|_| is_plain);
-        self.recurrence.read_whole(page.is_some());
+        self.known_series.read_whole(page.is_some());
         let Some(page) = page else { return };
         let (spec, settings) = (self.spec.clone(), self.settings.clone());
         let whole = move |page: &LastPage| {
@@ -396,7 +396,7 @@ impl TargetScraper {
             }
             batch
         };
-        if let Some((series, page)) = self.recurrence.begin(page, time_ms, whole) {
+        if let Some((series, page)) = self.known_series.begin(page, time_ms, whole) {
             batch.set_series_id(series);
             self.staleness.keep(page);
         }
@@ -441,7 +441,7 @@ impl TargetScraper {
             }
             let format = Format::from_content_type(content_type, self.settings.fallback)?;
             let reading = Reading { format, ..reading };
-            if let Some(points) = self.recurrence.points(page, reading) {
+            if let Some(points) = self.known_series.points(page, reading) {
                 (counts.scraped, counts.relabeled) = (points.points.len(), points.points.len());
                 return Ok((Read::Again(points), page.len()));
             }

@@ -6,7 +6,7 @@
 //! | `samples.rs` | a batch of samples: one scrape of one target, with exemplars if there are any |
 //! | `lane.rs` | the lanes of series that move between the members of a cluster |
 //! | `lanes.rs` | a value for each target that sends batches |
-//! | `recurring.rs` | a batch whose series are known from an earlier one |
+//! | `known_series.rs` | a batch whose series are known from an earlier one |
 //! | `native_histogram.rs` | a sample that is a whole histogram |
 //! | `metadata.rs` | type, help and unit of a family of metrics |
 //! | `logs.rs` | a batch of log lines, grouped by stream |
@@ -19,6 +19,7 @@
 //! Invariant: this module uses no wire formats, no files and no async runtime.
 
 mod definition;
+mod known_series;
 mod labels;
 mod lane;
 mod lanes;
@@ -28,12 +29,12 @@ mod metrics;
 mod native_histogram;
 mod otlp;
 mod profiles;
-mod recurring;
 mod samples;
 mod work;
 
 pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
+pub use known_series::{ReadSeries, SeriesId};
 pub use labels::{LabelName, Labels, LabelsRef};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use lanes::Lanes;
@@ -43,6 +44,5 @@ pub use metrics::{Collect, Histogram, Page};
 pub use native_histogram::{CUSTOM_BUCKETS_SCHEMA, HistogramCounts, NativeHistogram, ResetHint, Span};
 pub use otlp::{Dropped, OtlpBatch, Signal};
 pub use profiles::{Profile, ProfileBatch, ProfileContent};
-pub use recurring::{ReadSeries, SeriesId};
 pub use samples::{Exemplar, Extras, STALE_NAN, Sample, SampleBatch};
 pub use work::{Work, WorkDone, note_work, random, take_work};

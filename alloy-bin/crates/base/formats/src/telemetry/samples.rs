@@ -1,9 +1,9 @@
 //! A batch of samples, usually from one scrape of one target.
 
+use super::known_series::{KnownSeriesBatch, ReadSeries, SeriesId};
 use super::labels::{LabelName, Labels, LabelsRef, push_pair};
 use super::metadata::Metadata;
 use super::native_histogram::NativeHistogram;
-use super::recurring::{ReadSeries, Recurring, SeriesId};
 
 /// The value that marks the end of a series, with exactly these bits (Prometheus `value.StaleNaN`).
 pub const STALE_NAN: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
@@ -17,19 +17,19 @@ pub struct SampleBatch {
     extras: Vec<Extras>,
     metadata: Vec<Metadata>,
     lane: u64,
-    series: Known,
+    series: SeriesState,
 }
 
 /// Tells whether other batches have the same series.
 #[derive(Debug, Clone, Default)]
-enum Known {
+enum SeriesState {
     /// Nothing is known about the series.
     #[default]
     No,
     /// Later batches may have the same series.
     First(SeriesId),
     /// The batch has the series of an earlier one, and no data of its own but its points.
-    Again(SeriesId, Box<Recurring>),
+    Again(SeriesId, Box<KnownSeriesBatch>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -95,7 +95,7 @@ impl SampleBatch {
     pub fn again(lane: u64, series: SeriesId, points: Vec<(i64, f64)>, read: ReadSeries) -> Self {
         SampleBatch {
             lane,
-            series: Known::Again(series, Recurring::new(points, read)),
+            series: SeriesState::Again(series, KnownSeriesBatch::new(points, read)),
             ..SampleBatch::default()
         }
     }
@@ -103,50 +103,50 @@ impl SampleBatch {
     /// Declares that later batches with this value have the same series. Any change of the batch takes this back.
     pub fn set_series_id(&mut self, series: SeriesId) {
         self.make_whole();
-        self.series = Known::First(series);
+        self.series = SeriesState::First(series);
     }
 
     /// Returns the value that batches with the same series have, if it is known.
     pub fn series_id(&self) -> Option<SeriesId> {
         match self.series {
-            Known::No => None,
-            Known::First(series) | Known::Again(series, _) => Some(series),
+            SeriesState::No => None,
+            SeriesState::First(series) | SeriesState::Again(series, _) => Some(series),
         }
     }
 
     /// Returns the times and values of a batch that was made by [`again`](SampleBatch::again).
     pub fn points(&self) -> Option<&[(i64, f64)]> {
-        if let Known::Again(_, recurring) = &self.series { Some(&recurring.points) } else { None }
+        if let SeriesState::Again(_, known_series) = &self.series { Some(&known_series.points) } else { None }
     }
 
     /// Returns the function that reads the series of such a batch.
     pub fn read_series(&self) -> Option<&ReadSeries> {
-        if let Known::Again(_, recurring) = &self.series { Some(&recurring.read) } else { None }
+        if let SeriesState::Again(_, known_series) = &self.series { Some(&known_series.read) } else { None }
     }
 
     /// Returns false if nothing but the points of the batch was needed so far.
     pub fn was_read(&self) -> bool {
-        if let Known::Again(_, recurring) = &self.series { recurring.was_read() } else { true }
+        if let SeriesState::Again(_, known_series) = &self.series { known_series.was_read() } else { true }
     }
 
     /// Returns the batch with its labels.
     fn whole(&self) -> &SampleBatch {
-        if let Known::Again(_, recurring) = &self.series { recurring.whole() } else { self }
+        if let SeriesState::Again(_, known_series) = &self.series { known_series.whole() } else { self }
     }
 
     /// Prepares the batch for a change.
     #[inline]
     fn make_whole(&mut self) {
-        if !matches!(self.series, Known::No) {
+        if !matches!(self.series, SeriesState::No) {
             self.forget_series();
         }
     }
 
     #[cold]
     fn forget_series(&mut self) {
-        if let Known::Again(_, recurring) = std::mem::take(&mut self.series) {
-            *self = SampleBatch { lane: self.lane, ..recurring.into_whole() };
-            self.series = Known::No;
+        if let SeriesState::Again(_, known_series) = std::mem::take(&mut self.series) {
+            *self = SampleBatch { lane: self.lane, ..known_series.into_whole() };
+            self.series = SeriesState::No;
         }
     }
 
@@ -176,7 +176,7 @@ impl SampleBatch {
             extras: Vec::new(),
             metadata: other.metadata.clone(),
             lane: other.lane,
-            series: Known::No,
+            series: SeriesState::No,
         }
     }
 

@@ -311,7 +311,7 @@ mod tests {
 
     /// Checks that the points of the second message are those of its translation if it has the outline of the first
     /// one. Returns the number of resources that have it.
-    fn recurring(first: &Bytes, second: &Bytes) -> usize {
+    fn count_known(first: &Bytes, second: &Bytes) -> usize {
         let pairs = Resource::all(first).zip(Resource::all(second));
         let same = pairs.filter(|(first, second)| {
             let Some(known) = outline(first) else { return false };
@@ -352,7 +352,7 @@ mod tests {
     #[test]
     fn messages_that_differ_in_times_and_values_have_one_outline_and_others_do_not() {
         let (first, second) = (from_json(&message(5, 3)), message(6, 40));
-        assert_eq!(recurring(&first, &from_json(&second)), 1);
+        assert_eq!(count_known(&first, &from_json(&second)), 1);
         for (old, new) in [
             (r#""name":"g""#, r#""name":"f""#),
             (r#""unit":"By""#, r#""unit":"1""#),
@@ -369,7 +369,7 @@ mod tests {
             (r#"{"quantile":0.5,"value":40},"#, ""),
         ] {
             assert!(second.contains(old), "{old}");
-            assert_eq!(recurring(&first, &from_json(&second.replace(old, new))), 0, "{old} -> {new}");
+            assert_eq!(count_known(&first, &from_json(&second.replace(old, new))), 0, "{old} -> {new}");
         }
         let other = PrometheusOptions { suffixes: false, ..OPTIONS };
         let resource = Resource::all(&first).next().expect("a resource");
@@ -426,7 +426,7 @@ mod tests {
             };
             let Ok(first) = flip(&mut body, &flips) else { return Ok(()) };
             let Ok(second) = flip(&mut body, &more) else { return Ok(()) };
-            recurring(&first, &second);
+            count_known(&first, &second);
         }
     }
 }

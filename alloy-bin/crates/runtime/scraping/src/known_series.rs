@@ -20,15 +20,15 @@ const WORTH_PAGES: u32 = 4;
 
 /// The series of a target's last page, if the next page may have the same ones.
 #[derive(Default)]
-pub(super) struct Recurrence {
-    known: Option<Known>,
+pub(super) struct KnownSeries {
+    known: Option<LastSeries>,
     /// Number of pages that are read whole before the next outline is made.
     wait: u32,
     /// The value of `wait` after an outline that was not worth its cost.
     next_wait: u32,
 }
 
-struct Known {
+struct LastSeries {
     page: Arc<KnownPage>,
     series: SeriesId,
     read: ReadSeries,
@@ -54,7 +54,7 @@ impl Points {
     }
 }
 
-impl Recurrence {
+impl KnownSeries {
     /// Reads the values of a page if its series are known. `None`: the page has to be read whole.
     pub(super) fn points(&mut self, page: &[u8], reading: Reading<'_>) -> Option<Points> {
         let Reading { time_ms, policy, format, .. } = reading;
@@ -103,7 +103,7 @@ impl Recurrence {
             note.store(true, Ordering::Relaxed);
             whole(&page)
         });
-        self.known = Some(Known { page: known, series, read, was_read, since_ms: time_ms, pages: 0 });
+        self.known = Some(LastSeries { page: known, series, read, was_read, since_ms: time_ms, pages: 0 });
         Some((series, kept))
     }
 

@@ -29,15 +29,15 @@ pub type ReadSeries = Arc<dyn Fn() -> SampleBatch + Send + Sync>;
 
 /// The samples of a batch whose labels have not been read.
 #[derive(Clone)]
-pub(super) struct Recurring {
+pub(super) struct KnownSeriesBatch {
     pub(super) points: Vec<(i64, f64)>,
     pub(super) read: ReadSeries,
     whole: OnceLock<Box<SampleBatch>>,
 }
 
-impl Recurring {
+impl KnownSeriesBatch {
     pub(super) fn new(points: Vec<(i64, f64)>, read: ReadSeries) -> Box<Self> {
-        Box::new(Recurring { points, read, whole: OnceLock::new() })
+        Box::new(KnownSeriesBatch { points, read, whole: OnceLock::new() })
     }
 
     /// Returns the batch with its labels.
@@ -59,7 +59,7 @@ impl Recurring {
     }
 }
 
-impl fmt::Debug for Recurring {
+impl fmt::Debug for KnownSeriesBatch {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Recurring").field("points", &self.points).finish_non_exhaustive()
     }

@@ -15,7 +15,7 @@ const WORTH: u32 = 4;
 
 /// The outline of a lane's last message.
 #[derive(Default)]
-pub(super) struct Recurrence {
+pub(super) struct KnownSeries {
     outline: Option<u128>,
     /// The series of the outline, and the time of the last message that was translated whole.
     series: Option<(SeriesId, Instant)>,
@@ -38,7 +38,7 @@ pub(super) enum Next {
     Again(SeriesId, Vec<(i64, f64)>),
 }
 
-impl Recurrence {
+impl KnownSeries {
     /// Compares the metrics with those of the last message.
     pub(super) fn look(&mut self, resource: &Resource<'_>, options: PrometheusOptions, now: Instant) -> Next {
         if self.pause > 0 {
@@ -57,7 +57,7 @@ impl Recurrence {
             },
             (Some(_), _) if self.outline.is_none() || self.served >= WORTH => {
                 let last_pause = if self.served >= WORTH { 0 } else { self.last_pause };
-                *self = Recurrence { outline, last_pause, ..Recurrence::default() };
+                *self = KnownSeries { outline, last_pause, ..KnownSeries::default() };
                 Next::Translate
             }
             _ => {
@@ -90,7 +90,7 @@ impl Recurrence {
     fn give_up(&mut self, pause_min: u32) {
         let longer = if self.served >= WORTH { 0 } else { 2 * self.last_pause };
         let pause = longer.clamp(pause_min, PAUSE_MAX);
-        *self = Recurrence { pause, last_pause: pause, ..Recurrence::default() };
+        *self = KnownSeries { pause, last_pause: pause, ..KnownSeries::default() };
     }
 }
 
@@ -127,14 +127,14 @@ mod tests {
     }
 
     /// Sends a message, and returns how its samples were made: `t`ranslated, `e`xpected `a`gain, or known.
-    fn send(recurrence: &mut Recurrence, name: &str, value: u32, now: Instant) -> char {
+    fn send(known_series: &mut KnownSeries, name: &str, value: u32, now: Instant) -> char {
         let body = message(name, value);
         let resource = Resource::all(&body).next().expect("a resource");
-        match recurrence.look(&resource, OPTIONS, now) {
+        match known_series.look(&resource, OPTIONS, now) {
             Next::Translate => 't',
             Next::Expect(read) => {
                 let mut translated = resource.translate(OPTIONS, &Deltas::default(), now);
-                recurrence.expect(&mut translated, &read, now);
+                known_series.expect(&mut translated, &read, now);
                 if translated.samples.series_id().is_some() { 'e' } else { 'd' }
             }
             Next::Again(_, points) => {
@@ -146,9 +146,9 @@ mod tests {
 
     #[test]
     fn the_third_message_with_the_same_series_is_not_translated_until_metadata_is_due() {
-        let (mut recurrence, start) = (Recurrence::default(), Instant::now());
+        let (mut known_series, start) = (KnownSeries::default(), Instant::now());
         let mut at = |seconds: u64, name: &str| {
-            send(&mut recurrence, name, 1 + seconds as u32, start + Duration::from_secs(seconds))
+            send(&mut known_series, name, 1 + seconds as u32, start + Duration::from_secs(seconds))
         };
         let all: String =
             [0, 60, 120, 300, 600, 659, 660, 720].map(|seconds| at(seconds, "a")).iter().collect();
@@ -159,20 +159,20 @@ mod tests {
     }
 
     #[test]
-    fn senders_without_recurring_series_are_mostly_left_alone() {
+    fn senders_without_known_series_are_mostly_left_alone() {
         let now = Instant::now();
-        let looks = |recurrence: &mut Recurrence, names: [&str; 2]| {
+        let looks = |known_series: &mut KnownSeries, names: [&str; 2]| {
             let looked = (0..10_000).filter(|number| {
-                let is_paused = recurrence.pause > 0;
-                assert_ne!(send(recurrence, names[number % 2], 1, now), 'a');
+                let is_paused = known_series.pause > 0;
+                assert_ne!(send(known_series, names[number % 2], 1, now), 'a');
                 !is_paused
             });
             looked.count()
         };
         let few = 1..300;
-        let changing = looks(&mut Recurrence::default(), ["a", "b"]);
+        let changing = looks(&mut KnownSeries::default(), ["a", "b"]);
         assert!(few.contains(&changing), "{changing}");
-        let dropped = looks(&mut Recurrence::default(), ["", ""]);
+        let dropped = looks(&mut KnownSeries::default(), ["", ""]);
         assert!(few.contains(&dropped), "{dropped}");
     }
 }
