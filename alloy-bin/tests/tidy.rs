@@ -242,14 +242,24 @@ fn components_that_name_others(components: &[(&File, String)]) -> Vec<String> {
 
 /// The files that declare a component, with its name. Types that travel in capsules have a name, too, and are no components.
 fn component_files(files: &[File]) -> Vec<(&File, String)> {
-    let candidates = files.iter().filter(|file| file.path.starts_with("alloy-bin/crates/"));
-    candidates
-        .filter_map(|file| {
-            let (before, behind) = file.code.split_once("const NAME: &'static str =")?;
-            let block = before.rsplit("\nimpl").next().unwrap_or_default();
-            (!block.contains("CapsuleType")).then(|| Some((file, behind.split('"').nth(1)?.to_owned())))?
-        })
-        .collect()
+    let mut components = Vec::new();
+    for file in files.iter().filter(|file| file.path.starts_with("alloy-bin/crates/")) {
+        let Some((before, behind)) = file.code.split_once("const NAME: &'static str =") else { continue };
+        // A shell has no name of its own: it passes on that of its parameter.
+        let Some((name, _)) = behind.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'))
+        else {
+            continue;
+        };
+        if before.rsplit("\nimpl").next().unwrap_or_default().contains("CapsuleType") {
+            continue;
+        }
+        // A module of the component's file may declare the name.
+        let parent = format!("{}.rs", file.path.rsplit_once('/').unwrap_or_default().0);
+        let is_component = file_of_component(name).iter().any(|wanted| parent.ends_with(wanted));
+        let parent = files.iter().find(|file| is_component && file.path == parent);
+        components.push((parent.unwrap_or(file), name.to_owned()));
+    }
+    components
 }
 
 /// `loki.source.file` -> `/loki/src/source_file.rs`, or `/loki/source_file.rs` in the crate of another namespace.
