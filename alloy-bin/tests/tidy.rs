@@ -4,6 +4,8 @@
 //! Text is read, not parsed: comments are cut off, and unit tests (the last part of a file, or a file `tests.rs`) may
 //! name what they like.
 
+#[path = "tidy/layers.rs"]
+mod layers;
 #[path = "tidy/text.rs"]
 mod text;
 
@@ -17,8 +19,13 @@ const CRATES: [&str; 3] = ["alloy-cluster", "alloy-wal", "alloy-bin"];
 /// A path prefix, and what must not be named below it. Who may use which crate stands in the manifests; this is what the
 /// compiler cannot see.
 const NEVER_IN: &[(&str, &[&str], &str)] = &[
-    ("alloy-bin/crates/base/config/", &["std::fs", "std::net"], "config is text in, values out"),
-    ("alloy-bin/crates/base/formats/", &["std::fs", "std::net"], "formats are bytes in, bytes out"),
+    (
+        "alloy-bin/crates/base/",
+        &["std::fs", "std::process", "TcpStream", "TcpListener", "UdpSocket", "ToSocketAddrs"],
+        "the base does no I/O",
+    ),
+    ("alloy-bin/crates/base/config/", &["std::net"], "config is text in, values out"),
+    ("alloy-bin/crates/base/formats/", &["std::net"], "formats are bytes in, bytes out"),
     (
         "alloy-bin/crates/components/loki-process/src/stages/",
         &["tokio", "std::fs", "SystemTime"],
