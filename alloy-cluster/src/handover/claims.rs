@@ -6,8 +6,8 @@
 //!
 //! The new owner asks all members if no previous owner is known, because this node or the key is new. It also
 //! does so if the previous owner answers that it does not act on the key, because that member may have passed the
-//! key on in a view that this node has not seen. Members without the key answer at once, so asking all members
-//! takes one round trip.
+//! key on in a view that this node has not seen, and if the copy is from a member that is alive. Members without the
+//! key answer at once, so asking all members takes one round trip.
 
 use std::time::Instant;
 
@@ -126,10 +126,11 @@ impl Handover {
         if owner.as_ref().is_some_and(|owner| self.view.member(owner).is_none()) {
             self.entry(now, key).may_lack_state = true;
         }
+        let trusts_copy = self.trusts_copies(now) && !self.has_living_writer(key);
         let lives = |name: &NodeName| self.view.member(name).is_some();
         let (waiting, asked) = match (owner, successor) {
             (Some(owner), _) if owner != self.me && lives(&owner) => (vec![owner], Asked::OwnerBefore),
-            (Some(owner), Some(successor)) if owner != self.me && self.trusts_copies(now) => {
+            (Some(owner), Some(successor)) if owner != self.me && trusts_copy => {
                 if successor == self.me {
                     return self.start(now, key, Knowledge::Uncertain);
                 }
@@ -141,6 +142,13 @@ impl Handover {
             _ => (self.others(), Asked::Everybody),
         };
         self.claim(now, key, waiting, asked);
+    }
+
+    /// Returns true if the key's state is from another member that is alive. That member may still act on the key,
+    /// because the owner may have died before it claimed it.
+    fn has_living_writer(&self, key: Key) -> bool {
+        let Some(held) = self.entries.get(&key).and_then(|entry| entry.copy.as_ref()) else { return false };
+        held.copy.writer != self.me && self.view.member(&held.copy.writer).is_some()
     }
 
     pub(super) fn others(&self) -> Vec<NodeName> {
@@ -196,8 +204,9 @@ impl Handover {
 
     /// Continues a claim for which no answers are missing.
     fn conclude(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
+        let has_living_writer = self.has_living_writer(key);
         let Some(claim) = self.claim_of(key) else { return };
-        if claim.asked == Asked::OwnerBefore {
+        if claim.asked == Asked::OwnerBefore || claim.asked == Asked::Successor && has_living_writer {
             let others = self.others();
             self.claim(now, key, others, Asked::Everybody);
         } else {

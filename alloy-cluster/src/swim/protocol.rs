@@ -333,7 +333,9 @@ impl Swim {
                     }
                     self.stats.declared_down += 1;
                     let down = foca::Member::new(suspicion.identity, suspicion.incarnation, State::Down);
-                    self.apply(down);
+                    // A node that hears nobody keeps this to itself. When it is back, the others would believe it.
+                    let is_passed_on = self.lease().cut_off.is_none();
+                    self.apply_quietly(down, is_passed_on);
                 }
             }
         }

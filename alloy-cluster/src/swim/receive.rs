@@ -327,7 +327,7 @@ impl Swim {
         }
     }
 
-    fn apply_quietly(&mut self, member: foca::Member<Identity>, is_passed_on: bool) {
+    pub(super) fn apply_quietly(&mut self, member: foca::Member<Identity>, is_passed_on: bool) {
         self.known.note(&member);
         let _sent = self.foca.apply_many(std::iter::once(member), is_passed_on, &mut self.runtime);
     }

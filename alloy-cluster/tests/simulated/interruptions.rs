@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Key, Origin, Version};
+use alloy_cluster::{Key, Origin, Phase, Version};
 
 const KEYS: Key = 40;
 
@@ -150,6 +150,43 @@ fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
             assert_eq!(matches!(start.origin, Origin::Handed { .. }), is_preferred, "{start:?}");
             let (version, _) = network.handover("node-1").state(start.key).unwrap();
             assert!(version.term > 50, "{version:?}");
+        }
+    }
+}
+
+#[test]
+fn members_do_not_believe_a_node_that_has_declared_them_down_while_it_was_cut_off() {
+    for seed in 0..12 {
+        let mut network = cluster(seed, 5);
+        network.partition(&["node-1"]);
+        // The node has just begun to declare the others down.
+        network.run_until("it gives up", ms(30_000), |network| network.view("node-1").members().len() < 5);
+        network.heal();
+        network.run_for(ms(20_000), |network| {
+            for name in ["node-0", "node-2", "node-3", "node-4"] {
+                let others = network
+                    .view(name)
+                    .members()
+                    .iter()
+                    .filter(|member| member.node.name.as_str() != "node-1");
+                assert_eq!(others.count(), 4, "seed {seed}\n{}", network.describe());
+            }
+        });
+        assert!(network.agrees() && network.is_settled(), "seed {seed}\n{}", network.describe());
+    }
+}
+
+#[test]
+fn a_key_whose_next_owner_dies_before_it_claims_it_is_handed_to_the_one_after() {
+    for seed in 0..6 {
+        let mut network = cluster(seed, 4);
+        let (own, since) = (allowed(&network, "node-1"), network.started().len());
+        network.crash("node-0");
+        network.set_phase("node-1", Phase::Leaving);
+        network.run_for(ms(10_000), check_one_may_act);
+        assert_eq!(allowed(&network, "node-1"), []);
+        for start in network.started()[since..].iter().filter(|start| own.contains(&start.key)) {
+            assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
         }
     }
 }
