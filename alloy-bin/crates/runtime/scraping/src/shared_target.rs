@@ -10,6 +10,8 @@ use alloy_ownership::Keeper;
 /// The time in which a member hears the others again when its network is back. It tries to reach them every 2 s.
 const RECONNECT_PATIENCE: Duration = Duration::from_millis(2500);
 const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// A scrape that takes this long may have waited for the network. TCP repeats its first packet after a second.
+const RETRANSMISSION_TIME: Duration = Duration::from_secs(1);
 
 /// A target of a clustered component.
 pub(super) struct SharedTarget {
@@ -17,6 +19,8 @@ pub(super) struct SharedTarget {
     keeper: Keeper,
     /// The begin of the last successful scrape.
     reached: Option<Instant>,
+    /// True unless the last scrape has succeeded.
+    has_failed: bool,
     /// True if the member was cut off when the running scrape began, and had not reached the target since.
     began_blind: bool,
     /// True if other members have probably scraped the target since the last success here.
@@ -33,7 +37,7 @@ pub(super) enum Discard {
 
 impl SharedTarget {
     pub(super) fn new(key: u64, keeper: Keeper) -> Self {
-        SharedTarget { key, keeper, reached: None, began_blind: false, was_replaced: false }
+        SharedTarget { key, keeper, reached: None, has_failed: true, began_blind: false, was_replaced: false }
     }
 
     pub(super) fn may_act(&self) -> bool {
@@ -50,16 +54,30 @@ impl SharedTarget {
         self.was_replaced |= self.keeper.is_cut_off_from_several();
     }
 
+    /// Returns a future that ends when a member that was replaced hears the others again. A scrape that has hung since
+    /// before then has to end: the others release the target at once, so the next slot is this member's.
+    pub(super) fn reconnected(&self) -> impl Future<Output = ()> + use<> {
+        let keeper = (self.was_replaced && self.began_blind).then(|| self.keeper.clone());
+        async move {
+            let Some(keeper) = keeper else { return std::future::pending().await };
+            while keeper.cut_off_since().is_some() {
+                tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
+            }
+        }
+    }
+
     /// Returns true if other members have probably taken the slots up to now. The next owner must not make up for them.
     pub(super) fn was_replaced(&self) -> bool {
         self.was_replaced
     }
 
-    /// Checks a success. The first one of a member that is cut off may mean that its network is back, so this waits a
-    /// moment for the members that have scraped the target meanwhile.
+    /// Checks a success. If a member that is cut off could not reach the target until now, its network may be back. So
+    /// this waits a moment for the members that have scraped the target meanwhile.
     pub(super) async fn check_success(&mut self, started: Instant) -> Result<(), Discard> {
         self.was_replaced |= self.keeper.is_cut_off_from_several();
-        if self.was_replaced && (self.began_blind || self.is_blind()) {
+        let was_unreachable =
+            std::mem::take(&mut self.has_failed) || started.elapsed() >= RETRANSMISSION_TIME;
+        if self.was_replaced && was_unreachable && (self.began_blind || self.is_blind()) {
             let deadline = Instant::now() + RECONNECT_PATIENCE;
             while self.is_blind() && Instant::now() < deadline {
                 tokio::time::sleep(RECONNECT_CHECK_INTERVAL).await;
@@ -77,7 +95,8 @@ impl SharedTarget {
     }
 
     /// Checks a failure that follows one that was written.
-    pub(super) fn check_repeated_failure(&self, started: Instant) -> Result<(), Discard> {
+    pub(super) fn check_repeated_failure(&mut self, started: Instant) -> Result<(), Discard> {
+        self.has_failed = true;
         if self.may_act() && !self.keeper.was_stalled(started) { Ok(()) } else { Err(Discard::Repeat) }
     }
 

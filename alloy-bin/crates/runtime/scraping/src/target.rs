@@ -174,16 +174,7 @@ pub(crate) fn live_with(
             life.figures.caught_up.fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
-            let scrape = Box::pin(life.scrape(time_ms));
-            let cut = async {
-                stop.cancelled().await;
-                tokio::time::sleep(STOP_PATIENCE).await;
-            };
-            let scraped = tokio::select! {
-                scraped = scrape => scraped,
-                () = cut => break,
-            };
-            match scraped {
+            match Box::pin(life.scrape(time_ms, &stop)).await {
                 Ok((outcome, refusal)) => {
                     if let Some(passed_ms) = last_time_ms.and_then(|last| u64::try_from(time_ms - last).ok())
                     {
@@ -211,6 +202,12 @@ pub(crate) fn live_with(
         }
         Ended { last_slot_ms, ended_ms, life }
     }
+}
+
+/// Waits until a running scrape has to end because its target is stopped.
+async fn cut_off(stop: &CancellationToken) {
+    stop.cancelled().await;
+    tokio::time::sleep(STOP_PATIENCE).await;
 }
 
 /// Waits for the next slot. `None`: the target was stopped before it.
@@ -289,7 +286,11 @@ impl TargetScraper {
 
     /// Takes one slot. Series such as `up` are written unless the result is discarded. `time_ms` is the time of all
     /// samples without their own. The result contains the error of receivers that refuse the samples.
-    async fn scrape(&mut self, time_ms: i64) -> Result<(Outcome, Option<ConsumeError>), Discard> {
+    async fn scrape(
+        &mut self,
+        time_ms: i64,
+        stop: &CancellationToken,
+    ) -> Result<(Outcome, Option<ConsumeError>), Discard> {
         let started = Instant::now();
         if let Some(shared) = &mut self.shared {
             shared.begin();
@@ -298,14 +299,11 @@ impl TargetScraper {
         work.set("url.full", &self.spec.name);
         let mut counts = Counts::default();
         let settings = self.settings.clone();
-        let scraped = self.page(time_ms, &mut counts).await;
-        let duration = started.elapsed();
-        match (&mut self.shared, &scraped) {
-            (Some(shared), Ok(_)) => shared.check_success(started).await?,
-            (Some(shared), Err(_)) if self.failing => shared.check_repeated_failure(started)?,
-            (Some(shared), Err(_)) => shared.check_first_failure(started).await?,
-            (None, _) => {}
-        }
+        // IMPORTANT: a stop ends only this part. Once the receivers may have the samples, the slot has to count as taken.
+        let (scraped, duration) = tokio::select! {
+            checked = self.checked_page(time_ms, started, &mut counts) => checked?,
+            () = cut_off(stop) => return Err(Discard::Repeat),
+        };
         self.note(scraped.as_ref().err());
         let up = if scraped.is_ok() { 1.0 } else { 0.0 };
         let wrong = scraped.as_ref().err().map(|error| format!("{error:#}"));
@@ -345,6 +343,30 @@ impl TargetScraper {
         let error =
             wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
         Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
+    }
+
+    /// Returns the result of [`Life::page`] and its duration, unless this member must not write it.
+    async fn checked_page(
+        &mut self,
+        time_ms: i64,
+        started: Instant,
+        counts: &mut Counts,
+    ) -> Result<(anyhow::Result<(Scraped, usize)>, Duration), Discard> {
+        let scraped = match self.shared.as_deref().map(SharedTarget::reconnected) {
+            Some(reconnected) => tokio::select! {
+                scraped = self.page(time_ms, counts) => scraped,
+                () = reconnected => return Err(Discard::Skip),
+            },
+            None => self.page(time_ms, counts).await,
+        };
+        let duration = started.elapsed();
+        match (&mut self.shared, &scraped) {
+            (Some(shared), Ok(_)) => shared.check_success(started).await?,
+            (Some(shared), Err(_)) if self.failing => shared.check_repeated_failure(started)?,
+            (Some(shared), Err(_)) => shared.check_first_failure(started).await?,
+            (None, _) => {}
+        }
+        Ok((scraped, duration))
     }
 
     /// Returns the lane of the target's batches. A shared lane keeps its order when the target moves.

@@ -456,3 +456,25 @@ async fn a_target_whose_address_is_wrong_is_down_and_nobody_else_is_asked() {
     living.end().await;
     assert!(world.targets.scrapes(0).is_empty());
 }
+
+/// A receiver that takes samples at once, and answers after the patience of a stop.
+struct Slow(Arc<Recorder>);
+
+#[async_trait]
+impl Consumer<SampleBatch> for Slow {
+    async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
+        self.0.consume(batch).await?;
+        tokio::time::sleep(STOP_PATIENCE * 3 / 2).await;
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_slot_counts_as_taken_if_a_stop_comes_while_its_samples_are_written() {
+    let world = World::new().await;
+    let living = world.begin_with(None, Arc::new(Slow(world.recorder.clone())));
+    world.samples("up", 1).await;
+    let ended = living.end().await;
+    let last_ms = *world.times("up").last().unwrap();
+    assert_eq!(ended.last_slot_ms, Some(world.slots().last(last_ms)));
+}
