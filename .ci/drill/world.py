@@ -4,6 +4,8 @@ import http.client
 import itertools
 import json
 import os
+import select
+import socket
 import threading
 import time
 from collections.abc import Callable
@@ -203,12 +205,21 @@ class Handler(Quiet):
 
     def do_GET(self) -> None:
         member = NAMES_BY_ADDRESS[self.client_address[0]]
-        if self.path != "/targets":
+        if self.is_abandoned():
+            self.close_connection = True
+        elif self.path != "/targets":
             self.answer(200, self.world.page(int(self.path.removeprefix("/page/")), member), Content_Type="text/plain; version=0.0.4")
         elif self.world.is_now("discovery away", member):
             self.answer(503)
         else:
             self.answer(200, self.world.list_targets(member), Content_Type="application/json")
+
+    def is_abandoned(self) -> bool:
+        """Says whether the client has closed the connection. After a partition, TCP still delivers requests that were given up."""
+        try:
+            return bool(select.select([self.connection], [], [], 0)[0]) and not self.connection.recv(1, socket.MSG_PEEK)
+        except OSError:
+            return True
 
     def do_POST(self) -> None:
         member, size = NAMES_BY_ADDRESS[self.client_address[0]], int(self.headers["Content-Length"])
