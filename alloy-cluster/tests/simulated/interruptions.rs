@@ -1,9 +1,12 @@
 //! A node that was stalled or cut off asks before it acts.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use alloy_cluster::testing::{Network, NetworkOptions};
-use alloy_cluster::{Key, Origin, Phase, Version};
+use alloy_cluster::{
+    Handover, HandoverOptions, Key, Member, Node, Origin, Phase, Rendezvous, Sharder, Version, View,
+};
 
 const KEYS: Key = 40;
 
@@ -122,35 +125,45 @@ fn a_node_that_returns_does_not_start_from_its_copies_of_a_member_that_died_mean
         network.resume("node-1");
         network.run_for(ms(10_000), check_one_may_act);
         assert!(network.is_settled() && network.started().len() > since, "{}", network.describe());
-        for start in &network.started()[since..] {
+        for start in network.started()[since..].iter().filter(|start| start.node.as_str() == "node-1") {
             assert!(matches!(start.origin, Origin::Handed { .. }), "seed {seed}: {start:?}");
         }
     }
 }
 
+fn view_of(names: &[&str]) -> Arc<View> {
+    let mut members = Vec::new();
+    for (port, name) in (1..).zip(names) {
+        let node = Node { name: (*name).into(), address: ([192, 0, 2, 1], port).into(), incarnation: 1 };
+        members.push(Member { phase: Phase::Active, ..Member::new(node) });
+    }
+    Arc::new(View::new(names.len() as u64, members))
+}
+
 #[test]
 fn a_handed_state_beats_a_higher_version_only_if_it_is_preferred() {
-    for is_preferred in [false, true] {
-        let mut network = cluster(1, 1);
-        let since = network.started().len();
-        network.start_with("node-1", |handover, now| {
-            if is_preferred {
-                handover.prefer_handed_states();
-            }
-            let version = Version { term: 50, sequence: 0 };
-            for key in 0..KEYS {
-                handover.offer_state(now, key, 0u64.to_le_bytes().to_vec().into(), version);
-            }
-        });
-        network.run_for(ms(5000), |_| {});
-        let starts = network.started()[since..].iter().filter(|start| start.node.as_str() == "node-1");
-        let starts: Vec<_> = starts.collect();
-        assert!(!starts.is_empty());
-        for start in starts {
-            assert_eq!(matches!(start.origin, Origin::Handed { .. }), is_preferred, "{start:?}");
-            let (version, _) = network.handover("node-1").state(start.key).unwrap();
-            assert!(version.term > 50, "{version:?}");
+    for (is_preferred, expected) in [(false, "old"), (true, "handed")] {
+        let (now, both) = (Instant::now(), view_of(&["a", "b"]));
+        let key = (0..).find(|key| Rendezvous.owner(*key, &both) == Some(1)).unwrap();
+        let [mut a, mut b] = ["a", "b"]
+            .map(|name| Handover::new(name.into(), HandoverOptions::default(), Arc::new(Rendezvous)));
+        a.set_view(now, view_of(&["a"]));
+        a.set_keys(now, [key]);
+        a.set_view(now, both.clone());
+        if is_preferred {
+            b.prefer_handed_states();
         }
+        b.set_view(now, both);
+        b.offer_state(now, key, "old".into(), Version { term: 50, sequence: 0 });
+        b.set_keys(now, [key]);
+        while let Some((_, message)) = b.poll_message() {
+            a.handle_message(now, &"b".into(), &message);
+        }
+        a.handle_stopped(now, key, Some("handed".into()));
+        while let Some((_, message)) = a.poll_message() {
+            b.handle_message(now, &"a".into(), &message);
+        }
+        assert_eq!(b.state(key), Some((Version { term: 51, sequence: 0 }, expected.into())));
     }
 }
 
