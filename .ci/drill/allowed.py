@@ -218,6 +218,8 @@ def delays(evidence: Evidence) -> list[tuple[float, float]]:
     found: list[tuple[float, float]] = []
     events: list[Event] = evidence.of("endpoint away", "answers lost", *FAILED, "stopped", "split")
     for event in sorted(events, key=lambda event: event.begin):
-        if not event.members or any(event.begin <= end for _, end in found):
+        # A member that has just returned holds its records until it has the others' reports, so it has a backlog, too.
+        has_returned = any(other.members == event.members and 0 <= event.begin - other.end <= 2 for other in evidence.of(*FAILED))
+        if not event.members or has_returned or any(event.begin <= end for _, end in found):
             found.append((event.begin, min(event.end, event.begin + BACKLOG_WAIT_S + DETECTION_S) + RECOVERY_S))
     return found

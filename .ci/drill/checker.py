@@ -36,7 +36,7 @@ def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
     phase_ms = phase_of([at for at, _ in ups])
     slots: dict[int, list[Answer]] = collections.defaultdict(list)
     for answer in evidence.answers:
-        if answer.target == target:
+        if answer.target == target and (answer.number in evidence.samples or answer.number not in evidence.abandoned):
             slots[slot_of(evidence.samples.get(answer.number, answer.at), phase_ms)].append(answer)
     first, member, since = slot_of(evidence.begin, phase_ms) + 1, "", math.inf
     for slot in range(min(slots), slot_of(evidence.end, phase_ms)):

@@ -71,6 +71,8 @@ class Evidence:
     events: list[Event] = dataclasses.field(default_factory=list)
 
     answers: list[Answer] = dataclasses.field(default_factory=list)
+    # The numbers of answers that no client was waiting for. After a partition, TCP still delivers requests that were given up.
+    abandoned: set[int] = dataclasses.field(default_factory=set)
     # When each line was written, by its file and its number.
     lines: dict[tuple[int, int], float] = dataclasses.field(default_factory=dict)
     traces: list[Trace] = dataclasses.field(default_factory=list)

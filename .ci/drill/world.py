@@ -153,13 +153,13 @@ class World:
         groups = [{"targets": [f"{WORLD}:{WORLD_PORT}"], "labels": {"__metrics_path__": f"/page/{target}", "target": str(target)}} for target in targets]
         return json.dumps(groups).encode()
 
-    def page(self, target: int, member: str) -> bytes:
+    def page(self, target: int, member: str) -> tuple[int, bytes]:
         with self.lock:
             number = len(self.evidence.answers)
             self.evidence.answers.append(Answer(number, target, member, time.time()))
         self.note(member, f"scrapes target {target}: answer {number}")
         padding = f'padding{{text="{os.urandom(PADDING_BYTES // 2).hex()}"}} 1\n' if self.is_now("full disk", member) else ""
-        return f"answer {number}\n{padding}".encode()
+        return number, f"answer {number}\n{padding}".encode()
 
     def store_samples(self, body: bytes, headers: dict[str, str]) -> tuple[int, bytes]:
         begin, connection = time.time(), http.client.HTTPConnection("127.0.0.1", self.prometheus.port)
@@ -205,21 +205,30 @@ class Handler(Quiet):
 
     def do_GET(self) -> None:
         member = NAMES_BY_ADDRESS[self.client_address[0]]
-        if self.is_abandoned():
-            self.close_connection = True
-        elif self.path != "/targets":
-            self.answer(200, self.world.page(int(self.path.removeprefix("/page/")), member), Content_Type="text/plain; version=0.0.4")
+        if self.path != "/targets":
+            self.serve_page(member)
         elif self.world.is_now("discovery away", member):
             self.answer(503)
         else:
             self.answer(200, self.world.list_targets(member), Content_Type="application/json")
 
-    def is_abandoned(self) -> bool:
-        """Says whether the client has closed the connection. After a partition, TCP still delivers requests that were given up."""
+    def serve_page(self, member: str) -> None:
+        number, page = self.world.page(int(self.path.removeprefix("/page/")), member)
         try:
-            return bool(select.select([self.connection], [], [], 0)[0]) and not self.connection.recv(1, socket.MSG_PEEK)
+            self.answer(200, page, Content_Type="text/plain; version=0.0.4")
+            is_abandoned = self.is_reset()
         except OSError:
-            return True
+            is_abandoned = True
+        if is_abandoned:
+            self.close_connection = True
+            self.world.evidence.abandoned.add(number)
+
+    def is_reset(self) -> bool:
+        """Says whether the client answers with a reset, as a connection does that was closed before the answer came."""
+        self.wfile.flush()
+        if select.select([self.connection], [], [], 0.1)[0] and not self.connection.recv(1, socket.MSG_PEEK):
+            time.sleep(0.1)
+        return self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != 0
 
     def do_POST(self) -> None:
         member, size = NAMES_BY_ADDRESS[self.client_address[0]], int(self.headers["Content-Length"])
