@@ -398,6 +398,15 @@ impl Handover {
                         entry.copy = Some(held);
                         self.restart.note_change(key);
                     }
+                    Role::Acting | Role::Stopping { .. } if self.prefers_handed_states => {
+                        // This node's state stays, and only has to outrank the other one.
+                        if let Some(own) = &mut entry.copy {
+                            own.copy.version = Version { term: held.copy.version.term + 1, sequence: 0 };
+                        }
+                        self.stats.conflicts += 1;
+                        self.replicas.forget_key(key);
+                        return self.mark_changed(now, key);
+                    }
                     Role::Acting => {
                         entry.incoming = Some(Box::new(held));
                         self.stats.conflicts += 1;

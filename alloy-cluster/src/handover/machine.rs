@@ -116,7 +116,7 @@ impl Handover {
         }
     }
 
-    /// Makes a key always start with the state of the member that has just stopped it, whatever its version. This suits
+    /// Makes a key keep the state of the member that acts on it or has just stopped it, whatever its version. This suits
     /// states that only follow the clock, such as the time of the last poll. By default the higher version wins, which
     /// protects a position from a member that had to start without it.
     pub fn prefer_handed_states(&mut self) {
