@@ -242,3 +242,35 @@ fn with_argument(reason: impl Display, argument: Option<&str>) -> String {
 fn not_snappy() -> Refusal {
     Refusal::malformed("the body is no block of snappy")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    #[tokio::test]
+    async fn a_reservation_holds_what_has_arrived_until_it_is_dropped() {
+        let room = Room::new(4096);
+        let mut first = room.reservation();
+        assert_eq!(first.read(Body::from(vec![0; 3000]), 4096).await.unwrap().len(), 3000);
+        assert_eq!(room.used_bytes(), 3072);
+        let refused = room.reservation().read(Body::from(vec![0; 2000]), 4096).await;
+        assert!(matches!(refused, Err(BodyError::NoRoom)), "{refused:?}");
+        drop(first);
+        assert_eq!(room.used_bytes(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_from_before_a_reload_count_against_the_same_memory() {
+        let earlier = RequestLimits::new(1024, PATIENCE, PATIENCE);
+        let held = earlier.room.take(2048).await;
+        let limits = RequestLimits::new(1024, PATIENCE, PATIENCE).after(&earlier);
+        let Err(refusal) = limits.receive(&HeaderMap::new(), Body::from("a")).await else {
+            panic!("the room is full");
+        };
+        assert_eq!(refusal.reason(), "the body did not come in time (server_read_timeout)");
+        drop(held);
+        assert_eq!(limits.receive(&HeaderMap::new(), Body::from("a")).await.unwrap().0, "a");
+    }
+}
