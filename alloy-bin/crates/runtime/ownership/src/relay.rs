@@ -34,8 +34,9 @@ pub const REQUEST_BYTES_MAX: usize = 30 << 20;
 /// The largest size of all requests that wait for an answer, in KiB. The queue of a link has 64 MiB, and messages about
 /// ownership need room in it.
 pub(super) const SENT_KIB_MAX: usize = 32 << 10;
-/// The interval at which a request without an answer is sent again.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// The time after which a member is asked again for an answer. It doubles from the first value to the last. A member
+/// cannot answer until the sender is in its view.
+const REPEAT_INTERVAL: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_secs(2);
 /// The largest number of bytes in requests that a recipient works on at the same time. More are refused, and come
 /// again.
 const WORKING_BYTES_MAX: usize = 128 << 20;
@@ -296,6 +297,9 @@ impl Relay {
         lock(&self.core.waiting).insert(id, answer);
         let _forget = Forget(&self.core, id);
         let mut validity = VALIDITY.start;
+        // Older members get the whole request each time.
+        let is_older = !self.ownership.membership().view().understands(&to, DEADLINES_SINCE_VERSION);
+        let mut interval = if is_older { REPEAT_INTERVAL.end } else { REPEAT_INTERVAL.start };
         // The time until which the member may take a copy that was sent.
         let mut expiry = None;
         // A silent member gets no new copy, because its deadline would delay the data for the next owner.
@@ -318,7 +322,7 @@ impl Relay {
                 tokio::select! {
                     biased;
                     answer = answers.recv() => answer,
-                    () = tokio::time::sleep(REPEAT_INTERVAL) => None,
+                    () = tokio::time::sleep(interval) => None,
                     () = self.is_gone(&to) => None,
                 }
             } else if let Some(expiry) = expiry.filter(|expiry| *expiry > Instant::now()) {
@@ -339,7 +343,7 @@ impl Relay {
                         validity = (2 * validity).min(VALIDITY.end);
                     }
                 }
-                None => {}
+                None => interval = (2 * interval).min(REPEAT_INTERVAL.end),
             }
         }
     }

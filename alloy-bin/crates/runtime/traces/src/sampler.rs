@@ -1,7 +1,7 @@
 //! Traces under decision: their memory, their deadlines, and the decisions. Without I/O.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -35,6 +35,8 @@ pub struct TailSampler {
     postponed_until: Option<Instant>,
     /// Members that have failed lately, and may come back with spans.
     absent: VecDeque<Absent>,
+    /// Traces whose spans are on their way to another member, as long as their [`Moving`](crate::Moving) exists.
+    in_transit: HashMap<TraceId, Weak<()>>,
     sampled: RecentIds,
     not_sampled: RecentIds,
     /// Spans of sampled traces that nobody has taken yet.
@@ -81,6 +83,7 @@ impl TailSampler {
             deadlines: BTreeSet::new(),
             postponed_until: None,
             absent: VecDeque::new(),
+            in_transit: HashMap::new(),
             outgoing: VecDeque::new(),
             log_end: 0,
             marks: Vec::new(),
@@ -194,7 +197,7 @@ impl TailSampler {
             if !is_due(self) {
                 return false;
             }
-            if !self.decide_first_for_absent(now, report) {
+            if !self.postpone_first_in_transit(now) && !self.decide_first_for_absent(now, report) {
                 self.decide_first(now, report);
             }
         }

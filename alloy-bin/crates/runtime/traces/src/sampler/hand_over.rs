@@ -11,6 +11,8 @@ use crate::moving::{Entry, Moved, Moving, State, put_moved, read_moved};
 
 /// The largest trace that moves to another member, in bytes. A message to a member has at most 30 MiB.
 const MOVING_BYTES_MAX: usize = 24 << 20;
+/// The time after which a trace with spans in transit is looked at again.
+const TRANSIT_WAIT: Duration = Duration::from_millis(200);
 
 impl TailSampler {
     /// Removes the traces that belong to other members, with the decisions about them, and returns them in messages
@@ -19,6 +21,7 @@ impl TailSampler {
         let mut full = Vec::new();
         let mut filling: HashMap<usize, Moving> = HashMap::new();
         let log_end = self.log_end;
+        self.in_transit.retain(|_, guard| guard.strong_count() > 0);
         let mut put = |member: usize, moved: &Moved<'_>, records: Vec<Record>| {
             let message = filling.entry(member).or_insert_with(|| Moving { member, ..Moving::default() });
             put_moved(&mut message.content, moved);
@@ -37,7 +40,10 @@ impl TailSampler {
             let Some(trace) = self.remove(id) else { continue };
             self.figures.moved[0] += 1;
             let age = now.saturating_duration_since(trace.since);
-            let (spans, records) = trace.into_spans();
+            let (spans, mut records) = trace.into_spans();
+            let guard = Arc::new(());
+            self.in_transit.insert(id, Arc::downgrade(&guard));
+            records.push(Record { end: 0, hold: guard });
             put(member, &Moved { id, state: State::Undecided, age, spans: &spans.body }, records);
         }
         for (ids, state) in [(&mut self.sampled, State::Sampled), (&mut self.not_sampled, State::NotSampled)]
@@ -78,9 +84,24 @@ impl TailSampler {
     /// Takes back traces and decisions that the other member has not taken.
     pub fn put_back(&mut self, now: Instant, moving: Moving) {
         let entries = read_moved(&moving.content.into()).expect("this member has written it");
+        for entry in &entries {
+            self.in_transit.remove(&entry.id);
+        }
         // Each trace holds the records of all of them, until the last one is decided.
         let record = Record { end: 0, hold: Arc::new(moving.kept.records) };
         self.adopt(now, entries, &record);
+    }
+
+    /// Lets the next trace wait if some of its spans are on their way to another member. Returns false for other traces.
+    ///
+    /// IMPORTANT: these spans may come back, and the mark of a decision would remove them from the log.
+    pub(super) fn postpone_first_in_transit(&mut self, now: Instant) -> bool {
+        let Some((_, id)) = self.deadlines.first().copied() else { return false };
+        let is_in_transit = self.in_transit.get(&id).is_some_and(|guard| guard.strong_count() > 0);
+        if is_in_transit {
+            self.set_deadline(id, now + TRANSIT_WAIT);
+        }
+        is_in_transit
     }
 
     /// Makes the spans of a trace follow the decision "sampled", which was made before.

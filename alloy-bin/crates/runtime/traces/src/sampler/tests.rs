@@ -323,6 +323,27 @@ fn spans_that_moved_or_that_the_log_refused_are_not_kept() {
 }
 
 #[test]
+fn a_trace_is_not_decided_while_some_of_its_spans_are_in_transit() {
+    for is_taken in [false, true] {
+        let mut log = Log::default();
+        let mut world = World::new(limits(), failed());
+        log.add(&mut world, 0, &span(1, FAILED));
+        let moving = world.sampler.take_moving(world.start, |_| Some(0)).remove(0);
+        log.add(&mut world, 1, &span(1, FINE));
+        assert_eq!(world.passed(20), 0);
+        log.mark(world.sampler.take_marks());
+        assert_eq!(log.replay().passed(60), 2, "a killed agent finds both spans");
+        if is_taken {
+            drop(moving);
+        } else {
+            world.sampler.put_back(world.start, moving);
+        }
+        assert_eq!(world.passed(21), if is_taken { 0 } else { 2 });
+        assert_eq!(world.sampler.load(), (0, 0));
+    }
+}
+
+#[test]
 fn the_log_needs_a_record_until_all_of_its_traces_are_done() {
     let mut world = World::new(limits(), failed());
     let record = Record::default();
