@@ -22,7 +22,7 @@ pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.subsec_nanos();
     if seconds == 0 && nanos > 0 {
         let units = [(1_000_000, "ms"), (1_000, "us"), (1, "ns")];
-        let unit = units.into_iter().find(|(unit, _)| nanos % unit == 0);
+        let unit = units.into_iter().find(|(unit, _)| nanos.is_multiple_of(*unit));
         return unit.map(|(unit, name)| format!("{}{name}", nanos / unit)).unwrap_or_default();
     }
     let mut out = String::new();
@@ -33,7 +33,7 @@ pub fn format_duration(duration: Duration) -> String {
     }
     let fraction = format!(".{nanos:09}");
     let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-    if seconds % 60 > 0 || nanos > 0 || out.is_empty() {
+    if !seconds.is_multiple_of(60) || nanos > 0 || out.is_empty() {
         out += &format!("{}{fraction}s", seconds % 60);
     }
     out

@@ -165,7 +165,7 @@ impl Component for ProcessorResourcedetection {
     }
 
     async fn run(&self, stop: CancellationToken) {
-        if stop.run_until_cancelled(self.detect()).await.is_some() {
+        if stop.run_until_cancelled(Box::pin(self.detect())).await.is_some() {
             stop.cancelled().await;
         }
         self.stage.detected.stop_waiting();
