@@ -12,7 +12,7 @@
 //! | module | crate | contents |
 //! | --- | --- | --- |
 //! | [`syntax`], [`config`] | `alloy-config` | parses a configuration, and converts it into typed values |
-//! | [`telemetry`], [`formats`] | `alloy-formats`, `alloy-otlp` | the in-memory model, and the wire formats |
+//! | [`telemetry`], [`formats`] | `alloy-formats`, `alloy-otlp-core`, `alloy-otlp` | the in-memory model, and the wire formats |
 //! | [`graph`], [`logging`] | `alloy-component`, `alloy-graph` | the interface of components, and the running graph |
 //! | [`http_client`], [`relabel`], [`ownership`] | `alloy-http`, `alloy-relabel`, `alloy-ownership` | the services that components can use |
 //! | [`outbox`] | `alloy-delivery` | delivery: logs on disk, and sending from them |

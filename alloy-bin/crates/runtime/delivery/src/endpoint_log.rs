@@ -272,7 +272,7 @@ impl EndpointLog {
     }
 
     /// Saves which records are acknowledged, so that they are not sent again after `kill -9`. This
-    /// runs on a thread that may wait for the disk. [`noted`](Custody::noted) waits for it.
+    /// runs on a thread that may wait for the disk. [`noted`](EndpointLog::noted) waits for it.
     pub(super) async fn note(&self) {
         let mut note = self.note.lock().await;
         finished(&mut note).await;

@@ -345,7 +345,7 @@ impl TargetScraper {
         Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
     }
 
-    /// Returns the result of [`Life::page`] and its duration, unless this member must not write it.
+    /// Returns the result of [`TargetScraper::page`] and its duration, unless this member must not write it.
     async fn checked_page(
         &mut self,
         time_ms: i64,
