@@ -60,7 +60,7 @@ pub struct Backlogs {
     changes: u64,
     /// The start of this node, until it knows the backlogs of the members.
     starting_since: Option<Instant>,
-    /// Set after an interruption of this node, until it knows the backlogs of the members again.
+    /// Set while this node may lack reports: after an interruption, or when a member is gone before it has reported.
     recovery: Option<Recovery>,
     delivering_since: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
@@ -137,10 +137,12 @@ impl Backlogs {
         if Arc::ptr_eq(&view, &self.view) {
             return;
         }
-        let is_interrupted = view.interruptions > self.view.interruptions;
+        // The others pass on the backlog of a member only when they, too, see that it is gone.
+        let may_lack_reports =
+            view.interruptions > self.view.interruptions || self.peers.has_lost_unknown(&view);
         self.view = view;
         self.peers.follow(now, &self.view, &self.me);
-        if is_interrupted {
+        if may_lack_reports {
             self.peers.forget_attempts();
             self.report_by(now);
             self.recovery =

@@ -44,6 +44,11 @@ impl Peers {
         Peers { by_name: BTreeMap::new(), next_report: now }
     }
 
+    /// Returns true if a member that has not told its backlog yet is missing in the view.
+    pub(super) fn has_lost_unknown(&self, view: &View) -> bool {
+        self.by_name.iter().any(|(name, peer)| peer.answer == Answer::Nothing && view.member(name).is_none())
+    }
+
     /// Follows the view. A new or restarted member gets a report at once.
     pub(super) fn follow(&mut self, now: Instant, view: &View, me: &NodeName) {
         self.by_name.retain(|name, peer| {

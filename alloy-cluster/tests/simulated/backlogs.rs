@@ -265,3 +265,17 @@ fn a_node_that_was_stalled_asks_for_the_backlogs_that_have_grown_meanwhile() {
     world.run(1);
     assert_eq!(world.arrived, [(20, 2), (10, 1), (20, 1)]);
 }
+
+#[test]
+fn a_node_that_starts_before_a_death_is_noticed_waits_for_the_backlog_of_the_dead() {
+    for seed in 0..6 {
+        let mut world = World::new(seed, &["a", "b", "c"]);
+        world.failing.insert("a".into());
+        world.accept_and_announce("a", 10, 1);
+        world.crash("a");
+        world.start("d");
+        world.disk("d").records.extend([(20, 1), (20, 2)]);
+        world.run(15);
+        assert_eq!(world.arrived, [(20, 2)], "seed {seed}");
+    }
+}
