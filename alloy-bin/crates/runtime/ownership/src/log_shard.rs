@@ -116,8 +116,9 @@ impl OwnPositions {
 impl Ownership {
     /// Passes a question or an answer of a lookup to its shard.
     pub(super) fn deliver_lookup(&self, component: &str, message: &Incoming) {
-        let core = self.shards().get(component).cloned();
-        if let Some(task) = core.as_ref().and_then(|core| core.lookups.get()) {
+        let core = self.last_shards().get(component).cloned();
+        if let Some(task) = core.as_ref().and_then(|core| core.lookups.get()).filter(|task| !task.is_closed())
+        {
             // The other member asks again if the task has no room.
             let _ = task.try_send(message.clone());
         } else if let Some(peers) = self.network().filter(|_| !self.may_be_starting())

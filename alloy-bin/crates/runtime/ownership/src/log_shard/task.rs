@@ -1,6 +1,7 @@
 //! The task of a clustered [`LogShard`](super::LogShard). It saves the states that the handover has, answers lookups,
 //! and passes the shard's turns to the component when their lookups are complete.
 
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::Path;
@@ -110,6 +111,11 @@ impl Task {
             tracing::warn!(component_id = %shard.core.component, "the last positions of shared logs are not saved");
         }
         shard.core.lock().intents.closed_at = Some(Instant::now());
+        if let Some(deadline) = self.ownership.leave_deadline() {
+            let Task { ownership, saved, messages, .. } = self;
+            let answering = answer_while_leaving(ownership, shard.core.component.clone(), saved, messages);
+            tokio::spawn(tokio::time::timeout_at(deadline + LAST_SAVE_MAX, answering));
+        }
     }
 
     /// Loads the saved states and passes them to the handover.
@@ -145,11 +151,7 @@ impl Task {
             true => lookups.pause(now),
             false => lookups.advance(now, member, &others),
         });
-        while let Some((to, message)) = self.lookups.poll_message() {
-            if let Some(peers) = self.ownership.network() {
-                peers.cluster.send(&to, &format!("{}{LOOKUPS}", self.shard.core.component), message);
-            }
-        }
+        send_messages(&self.ownership, &self.shard.core.component, &mut self.lookups);
         while let Some(turn) = self.lookups.poll_turn() {
             self.pass_on(turn);
         }
@@ -268,6 +270,30 @@ impl Task {
         }
         if let Some(file) = self.file.as_ref().and_then(StateFile::handle) {
             finished(spawn_blocking(move || _ = file.sync_data()).await);
+        }
+    }
+}
+
+/// Answers lookups after the component has ended. A member that leaves stays in the cluster until its logs are handed
+/// over, and it may have the only state of a file.
+async fn answer_while_leaving(
+    ownership: Ownership,
+    component: Arc<str>,
+    saved: SavedStates,
+    mut messages: mpsc::Receiver<Incoming>,
+) {
+    let mut lookups = Lookups::new(0);
+    while let Some(message) = messages.recv().await {
+        let member = Member { targets: &BTreeMap::new(), saved: &saved, is_running: &|_| false };
+        lookups.handle_message(&member, &message.from, &message.payload);
+        send_messages(&ownership, &component, &mut lookups);
+    }
+}
+
+fn send_messages(ownership: &Ownership, component: &str, lookups: &mut Lookups) {
+    while let Some((to, message)) = lookups.poll_message() {
+        if let Some(peers) = ownership.network() {
+            peers.cluster.send(&to, &format!("{component}{LOOKUPS}"), message);
         }
     }
 }
