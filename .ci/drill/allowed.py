@@ -111,6 +111,11 @@ def both_sides(difference: Difference, evidence: Evidence) -> bool:
     return any(earliest <= split.end + REJOIN_S and was_undelivered(difference, evidence, split.begin) for split in evidence.of("split"))
 
 
+def moved_at_split(difference: Difference, evidence: Evidence) -> bool:
+    """The trace was under decision when a split began, so the answer to its move may have been lost."""
+    return any(split.begin - DECISION_WAIT_S <= difference.at <= split.begin + 0.2 for split in evidence.of("split"))
+
+
 def cut_off_from_one(difference: Difference, evidence: Evidence) -> bool:
     """A member was cut off from the only other one. It cannot tell that from the other's death, so both read the files."""
     for event in evidence.of("cut off"):
@@ -157,6 +162,7 @@ ALLOWED: list[tuple[str, set[str], Callable[[Difference, Evidence], bool]]] = [
     ("a volume is lost without a handover", LOST | SPANS_LOST, volume_lost),
     ("a member stays away longer than the backlog wait", LOST, away_too_long),
     ("both sides of a split work", LOST | DOUBLED - {"span stored twice"}, both_sides),
+    ("a trace moves when a split begins", {"span stored twice"}, moved_at_split),
     ("a member is cut off from the only other one", {"line stored twice"}, cut_off_from_one),
     ("a target has two owners for a moment", {"slot scraped twice"}, two_owners),
     ("a trace is decided in two places", {"trace incomplete"}, decided_apart),
