@@ -228,7 +228,7 @@ class Handler(Quiet):
         self.wfile.flush()
         if select.select([self.connection], [], [], 0.1)[0] and not self.connection.recv(1, socket.MSG_PEEK):
             time.sleep(0.1)
-        return self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != 0
+        return bool(self.connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
     def do_POST(self) -> None:
         member, size = NAMES_BY_ADDRESS[self.client_address[0]], int(self.headers["Content-Length"])
