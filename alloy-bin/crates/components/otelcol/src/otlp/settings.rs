@@ -261,7 +261,7 @@ mod tests {
         let http: HttpSettings = decode_foreign(&serde_json::Map::new(), &[]).expect("nothing is wrong");
         assert_eq!((http.endpoint.as_str(), http.is_open_by_default), ("0.0.0.0:4318", true));
         assert_eq!(grpc(json!({})), ("0.0.0.0:4317".to_owned(), true));
-        assert_eq!(grpc(json!({"endpoint": ":1"})), ("0.0.0.0:1".to_owned(), false));
+        assert_eq!(grpc(json!({"endpoint": ":1"})), (":1".to_owned(), false));
         assert_eq!(grpc(json!({"endpoint": "127.0.0.1:1"})), ("127.0.0.1:1".to_owned(), false));
     }
 }
