@@ -31,7 +31,7 @@ impl Collect for Ownership {
             gauge("cluster_node_configuration_drift") = self.configuration_drift(),
             /// Changes of this node's view.
             counter("alloy_cluster_view_changes_total") = view.epoch(),
-            /// Whether this node takes its share: there are as many members as it waits for.
+            /// The value is 1 if the cluster has enough members and this node takes its share.
             gauge("cluster_ready_for_traffic") = me.is_some_and(|me| me.phase == Phase::Active),
         }
         if let Some(peers) = self.network() {
@@ -170,7 +170,7 @@ fn shard(page: &mut Page, stats: &HandoverStats) {
         gauge("alloy_ownership_lent") = stats.lent,
         /// Keys on which this node works because their owners cannot.
         gauge("alloy_ownership_borrowed") = stats.borrowed,
-        /// Of those, the ones that nobody has claimed in time.
+        /// Keys on which this node still works because their owners have not claimed them in time.
         gauge("alloy_ownership_unclaimed") = stats.unclaimed,
         /// Keys that this node has begun to work on, by where their state came from.
         counter("alloy_ownership_started_total", origin = ["handed", "replica", "restored", "fresh"]) =
