@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 
+mod logs;
 mod relay;
 
 /// The limit for each wait; a longer wait means that the test hangs.
