@@ -2,7 +2,7 @@
 //!
 //! What must arrive, counted at both ends:
 //! 1. every line that was written to a file, whenever it was written;
-//! 2. the sample of every scrape that a target was asked for more than [`CUSTODY`] before a kill, or after it. What was
+//! 2. the sample of every scrape that a target was asked for more than [`ACCEPTANCE_TIME`] before a kill, or after it. What was
 //!    asked for later may have died with the agent before it was in the log: nobody had said that it was accepted.
 //!
 //! Lines may arrive twice: what was read since the position in the file was last saved is read again, and a request
@@ -21,7 +21,7 @@ use alloy_bin::testing::{Answer, Receiver, Targets};
 const KILLS: usize = 20;
 const TARGETS: usize = 12;
 const FILES: usize = 6;
-const CUSTODY: Duration = Duration::from_secs(1);
+const ACCEPTANCE_TIME: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(20);
 /// For what is still in the log, or not yet read, when the killing ends.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -217,8 +217,9 @@ impl Run {
             if arrived.contains(&number) {
                 continue;
             }
-            let died_within =
-                |kill: &i64| (0..=CUSTODY.as_millis() as i64).contains(&(kill - scrape.arrived_unix_ms));
+            let died_within = |kill: &i64| {
+                (0..=ACCEPTANCE_TIME.as_millis() as i64).contains(&(kill - scrape.arrived_unix_ms))
+            };
             if self.kills_unix_ms.iter().any(died_within) {
                 verdict.scrapes_in_flight += 1;
             } else {

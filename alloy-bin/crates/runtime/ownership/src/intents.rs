@@ -39,7 +39,7 @@ const REPORTED_MAX: usize = 10_000;
 /// The place where a new owner continues, as left by the last owner.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inherited {
-    /// The position after all lines in custody. It is used if there are no batches.
+    /// The position after all accepted lines. It is used if there are no batches.
     pub custody: Option<Bytes>,
     /// Batches that may have been in transit. They have to be sent again unchanged.
     pub batches: Vec<Bytes>,
@@ -115,7 +115,7 @@ impl Intents {
         self.relabelled.extend(lineage.former_keys.iter().map(|former| (*former, key)));
         let first_ns = state.batches.first().map(|(base_ns, _)| *base_ns);
         let last = state.periods.last().map_or(OwnershipPeriod { id: 0, from_ns: i64::MIN }, |last| *last);
-        let known_ns = first_ns.map_or(state.custody_ns.max(from_ns), |first_ns| first_ns - 1);
+        let known_ns = first_ns.map_or(state.accepted_ns.max(from_ns), |first_ns| first_ns - 1);
         let id = u64::try_from(now_ns).unwrap_or(0).max(last.id + 1);
         let mut periods = state.periods;
         periods.push(OwnershipPeriod { id, from_ns: known_ns.max(last.from_ns) });
@@ -128,7 +128,7 @@ impl Intents {
         let acting = Acting {
             periods,
             custody: state.custody,
-            custody_ns: state.custody_ns,
+            accepted_ns: state.accepted_ns,
             batches: batches.collect(),
             delivered_ns: i64::MIN,
             repeats_to,
@@ -140,9 +140,9 @@ impl Intents {
         id
     }
 
-    /// Notes that all lines before this position are in custody, and the time of the last one. `offered` is the
+    /// Notes that all lines before this position are accepted, and the time of the last one. `offered` is the
     /// number and the time of the batch that begins there, if it is being offered.
-    pub(super) fn handle_custody(
+    pub(super) fn handle_accepted_position(
         &mut self,
         key: u64,
         position: Bytes,
@@ -154,7 +154,7 @@ impl Intents {
             acting.announce(sequence, base_ns, &position);
         }
         acting.custody = Some(position);
-        acting.custody_ns = last_ns;
+        acting.accepted_ns = last_ns;
         if acting.repeats_to.is_some_and(|to| last_ns >= to) {
             acting.repeats_to = None;
         }

@@ -66,7 +66,6 @@ pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, Simulation};
 
 // Released names.
 pub use facts::KeyFacts as Known;
-pub use log_shard::BegunPeriod as BegunTenure;
 pub use periods::OwnerFence as Tenures;
 
 #[cfg(test)]

@@ -103,12 +103,12 @@ impl OwnPositions {
         self.replace_states = true;
     }
 
-    fn push(&mut self, lineage: Lineage, custody: &[u8], custody_ns: i64) {
+    fn push(&mut self, lineage: Lineage, custody: &[u8], accepted_ns: i64) {
         let batches = std::iter::empty();
         let state =
-            StateRef { is_settled: true, periods: &[], custody, custody_ns, batches, lineage: &lineage };
+            StateRef { is_settled: true, periods: &[], custody, accepted_ns, batches, lineage: &lineage };
         // Any state of a running member has a higher term. Among the members' own positions, the latest one wins.
-        let version = Version { term: 0, sequence: u64::try_from(custody_ns).unwrap_or(0) };
+        let version = Version { term: 0, sequence: u64::try_from(accepted_ns).unwrap_or(0) };
         self.records.push(Record { key: lineage.key, version, state: state.encode() });
     }
 }

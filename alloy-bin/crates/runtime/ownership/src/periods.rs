@@ -68,7 +68,7 @@ impl Shard {
         })
     }
 
-    /// Reports that all lines before this position are in custody, and the time of the last one.
+    /// Reports that all lines before this position are accepted, and the time of the last one.
     /// `offered` is the sequence number and the time of the batch that is being offered now.
     pub fn note_custody(&self, key: u64, position: Bytes, last_ns: i64, offered: Option<(u64, i64)>) {
         self.keeper().note(key, jiff::Timestamp::now().as_millisecond(), None);
@@ -77,7 +77,7 @@ impl Shard {
             return;
         }
         self.core.change_both(|handover, intents, now| {
-            intents.handle_custody(key, position, last_ns, offered);
+            intents.handle_accepted_position(key, position, last_ns, offered);
             put(handover, intents, now, key);
         });
     }

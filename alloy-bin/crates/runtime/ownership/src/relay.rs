@@ -67,7 +67,7 @@ const EXPIRED: u8 = 5;
 /// Takes data that another member has sent.
 #[async_trait]
 pub trait Recipient: Send + Sync + 'static {
-    /// Takes the data into custody, or returns the reason why not.
+    /// Accepts the data, or returns the reason why not.
     async fn receive(&self, content: Bytes) -> Result<(), String>;
 
     /// Does the same, and returns a reply of a few bytes for [`Relay::ask`].

@@ -251,7 +251,7 @@ impl Ingest {
         let IngestMetrics { accepted, refused, .. } = &self.metrics;
         for (signal, items) in ["metric_points", "log_records", "spans"].into_iter().enumerate() {
             write_metrics! { page,
-                /// Items that are in custody.
+                /// Items that are accepted.
                 counter(&format!("otelcol_receiver_accepted_{items}_total"), transport = TRANSPORTS) = accepted[signal],
                 /// Items that were read and not taken.
                 counter(&format!("otelcol_receiver_refused_{items}_total"), transport = TRANSPORTS) = refused[signal],

@@ -184,7 +184,7 @@ async fn a_receiver_without_room_is_said_to_the_sender_and_shown() {
     }
 }
 
-/// The sender gets its success only when the data is in custody.
+/// The sender gets its success only when the data is accepted.
 #[tokio::test]
 async fn the_answer_waits_for_the_receivers_but_not_for_ever() {
     let api = Arc::new(Api::new("", 0, true));

@@ -14,12 +14,12 @@ pub(super) struct Acting {
     /// The periods, oldest first; the last is the current one.
     pub(super) periods: Vec<OwnershipPeriod>,
     pub(super) custody: Option<Bytes>,
-    pub(super) custody_ns: i64,
+    pub(super) accepted_ns: i64,
     /// Announced batches by sequence number. Numbers are missing only where nothing is left to deliver.
     pub(super) batches: BTreeMap<u64, Batch>,
     /// All lines up to this time are delivered.
     pub(super) delivered_ns: i64,
-    /// The time of the last inherited batch's first line, until that batch is in custody here.
+    /// The time of the last inherited batch's first line, until that batch is accepted here.
     pub(super) repeats_to: Option<i64>,
     pub(super) endpoints: BTreeMap<usize, Endpoint>,
     pub(super) lineage: Lineage,
@@ -85,8 +85,8 @@ impl Acting {
         let delivered_ns = if waiting.peek().is_some() {
             waiting.map(|endpoint| endpoint.reached_ns).min().flatten().map(|reached_ns| reached_ns - 1)
         } else {
-            // Inherited batches that are not in custody yet are still being offered to other endpoints.
-            self.repeats_to.is_none().then_some(self.custody_ns)
+            // Inherited batches that are not accepted yet are still being offered to other endpoints.
+            self.repeats_to.is_none().then_some(self.accepted_ns)
         };
         let is_waiting = self.endpoints.values().any(|endpoint| endpoint.outstanding > 0);
         let Some(delivered_ns) = delivered_ns else { return };
@@ -107,7 +107,7 @@ impl Acting {
             is_settled: self.repeats_to.is_none(),
             periods: &self.periods,
             custody: self.custody.as_deref().unwrap_or_default(),
-            custody_ns: self.custody_ns,
+            accepted_ns: self.accepted_ns,
             batches: self.batches.values().map(|batch| (batch.base_ns, &batch.bytes[..])),
             lineage: &self.lineage,
         };

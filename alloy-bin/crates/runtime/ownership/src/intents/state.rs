@@ -1,8 +1,8 @@
 //! The state of a shared file, as members send it to each other and save it.
 //!
 //! ```text
-//! | 2 | settled (u8) | n (u8) | period (u64) | from (i64) ... | time of the last line in custody (i64) |
-//! | position after custody (u8 + bytes) | n (u16) | time of the first line (i64) | batch (u8 + bytes) ...
+//! | 2 | settled (u8) | n (u8) | period (u64) | from (i64) ... | time of the last accepted line (i64) |
+//! | position after that line (u8 + bytes) | n (u16) | time of the first line (i64) | batch (u8 + bytes) ...
 //! | key (u64) | source (u64) | delivered (i64) | n (u8) | former key (u64) ... | n (u8) | until (i64) | labels ...
 //! ```
 //! The batches may be in transit, oldest first; all lines before the first of them are delivered. `from` is the time
@@ -37,7 +37,7 @@ pub(crate) struct State {
     /// The periods, oldest first.
     pub(crate) periods: Vec<OwnershipPeriod>,
     pub(crate) custody: Option<Bytes>,
-    pub(crate) custody_ns: i64,
+    pub(crate) accepted_ns: i64,
     pub(crate) batches: Vec<(i64, Bytes)>,
     pub(crate) lineage: Option<Lineage>,
 }
@@ -64,13 +64,13 @@ impl State {
         }
         state.try_get_u8().ok()?;
         let periods = take_periods(&mut state)?;
-        let custody_ns = state.try_get_i64_le().ok()?;
+        let accepted_ns = state.try_get_i64_le().ok()?;
         let custody = Some(take_bytes(&mut state)?).filter(|custody| !custody.is_empty());
         let mut batches = Vec::new();
         for _ in 0..state.try_get_u16_le().ok()? {
             batches.push((state.try_get_i64_le().ok()?, take_bytes(&mut state)?));
         }
-        Some(State { periods, custody, custody_ns, batches, lineage: Lineage::decode(state) })
+        Some(State { periods, custody, accepted_ns, batches, lineage: Lineage::decode(state) })
     }
 
     /// Returns true if the state says where to continue. That of a file which nobody could open does not.
@@ -123,7 +123,7 @@ pub(crate) struct StateRef<'a, B> {
     pub(crate) is_settled: bool,
     pub(crate) periods: &'a [OwnershipPeriod],
     pub(crate) custody: &'a [u8],
-    pub(crate) custody_ns: i64,
+    pub(crate) accepted_ns: i64,
     pub(crate) batches: B,
     pub(crate) lineage: &'a Lineage,
 }
@@ -135,7 +135,7 @@ impl<'a, B: ExactSizeIterator<Item = (i64, &'a [u8])>> StateRef<'a, B> {
         let mut out = BytesMut::with_capacity(40 + self.custody.len() + lists + labels.sum::<usize>());
         out.put_slice(&[VERSION, u8::from(self.is_settled)]);
         put_periods(&mut out, self.periods);
-        out.put_i64_le(self.custody_ns);
+        out.put_i64_le(self.accepted_ns);
         put_bytes(&mut out, self.custody);
         out.put_u16_le(self.batches.len() as u16);
         for (base_ns, batch) in self.batches {

@@ -170,7 +170,7 @@ fn more_batches_than_are_announced_at_once_leave_none_out() {
             if accepted < all && chance.below(3) > 0 {
                 let (position, last_ns) = (lines(period, accepted).batch, 999 + 10 * accepted as i64);
                 let offered = Some((accepted, lines(period, accepted).base_ns));
-                intents.handle_custody(key, position, last_ns, offered);
+                intents.handle_accepted_position(key, position, last_ns, offered);
                 // Some batches never become a record, because all their lines are dropped on the way.
                 if accepted % 5 < 4 {
                     intents.handle_accepted(endpoint, &lines(period, accepted));

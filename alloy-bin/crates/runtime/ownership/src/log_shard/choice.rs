@@ -64,7 +64,7 @@ impl Candidate {
 
     /// Returns a value that is larger for newer states.
     fn recency(&self) -> (u64, i64) {
-        (self.state.last_period(), self.state.custody_ns)
+        (self.state.last_period(), self.state.accepted_ns)
     }
 
     /// Returns the number of these labels that the state's lines have too.

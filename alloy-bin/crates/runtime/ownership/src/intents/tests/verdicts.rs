@@ -21,9 +21,9 @@ fn lineage(key: u64, job: &str) -> Lineage {
 fn read(intents: &mut Intents, key: u64, period: u64, times: &[i64]) {
     for (sequence, base_ns) in (0..).zip(times.iter().copied()) {
         let lines = lines(key, period, sequence, base_ns);
-        intents.handle_custody(key, lines.batch.clone(), base_ns - 1, Some((sequence, base_ns)));
+        intents.handle_accepted_position(key, lines.batch.clone(), base_ns - 1, Some((sequence, base_ns)));
         intents.handle_accepted(0, &lines);
-        intents.handle_custody(key, "end".into(), base_ns, None);
+        intents.handle_accepted_position(key, "end".into(), base_ns, None);
     }
 }
 
@@ -48,7 +48,7 @@ fn the_old_owner_sends_the_lines_of_a_replaced_file_and_drops_those_of_the_new_o
     read(&mut intents, 1, 2, &[30]);
     assert_eq!(Inherited::decode(&intents.state(1).unwrap()).batches, ["30", "40"]);
     assert_eq!(verdict(&mut intents, now, &lines(1, 1, 0, 10)), Verdict::Wait, "a batch is not repeated yet");
-    intents.handle_custody(1, "end".into(), 40, None);
+    intents.handle_accepted_position(1, "end".into(), 40, None);
     let verdicts = [10, 20, 30, 40].map(|base_ns| verdict(&mut intents, now, &lines(1, 1, 0, base_ns)));
     assert_eq!(verdicts, [Verdict::Send, Verdict::Send, Verdict::Drop, Verdict::Drop]);
 }
@@ -77,7 +77,7 @@ fn batches_keep_their_labels_under_new_keys_and_their_old_records_are_dropped() 
 fn records_of_a_period_that_has_lost_against_another_are_dropped() {
     let (mut intents, now) = (Intents::default(), Instant::now());
     intents.begin(lineage(1, "a"), None, 0, 1);
-    intents.handle_custody(1, "end".into(), 100, None);
+    intents.handle_accepted_position(1, "end".into(), 100, None);
     let state = intents.end(1).unwrap();
     intents.begin(lineage(1, "a"), Some(&state), 0, 3);
     assert_eq!(verdict(&mut intents, now, &lines(1, 2, 0, 50)), Verdict::Drop);

@@ -27,7 +27,7 @@ struct World {
     /// Requests in transit to an endpoint, from any node.
     wire: Vec<(u64, usize, u64, Range)>,
     are_down: [bool; ENDPOINTS],
-    /// True to simulate nodes without intents: other nodes know only the lines in custody.
+    /// True to simulate nodes without intents: other nodes know only the accepted lines.
     is_blind: bool,
 }
 
@@ -257,7 +257,12 @@ impl World {
             if reader.taken < ENDPOINTS {
                 if reader.taken == 0 {
                     let offered = Some((reader.sequence, offered.base_ns));
-                    life.intents.handle_custody(key, reader.place.encode(), reader.place.last_ns, offered);
+                    life.intents.handle_accepted_position(
+                        key,
+                        reader.place.encode(),
+                        reader.place.last_ns,
+                        offered,
+                    );
                 }
                 // A batch whose lines are all dropped by stages goes into no log.
                 life.intents.handle_accepted(reader.taken, &lines);
@@ -268,7 +273,7 @@ impl World {
                 reader.place = Place { offset: offered.to, last_ns, offered: None };
                 reader.taken = 0;
                 reader.sequence += 1;
-                life.intents.handle_custody(key, reader.place.encode(), last_ns, None);
+                life.intents.handle_accepted_position(key, reader.place.encode(), last_ns, None);
             }
             machine.bookmarks.insert(key, reader.place);
             put(&mut life.handover, &mut life.intents, now, key);

@@ -33,8 +33,8 @@ fn name(node: usize) -> NodeName {
 fn read(key: u64, text: &str, from: Option<&Bytes>, time_ns: i64, position: &'static str) -> Bytes {
     let mut intents = Intents::default();
     intents.begin(Lineage::new(key, SOURCE, Some(labels(text))), from, 0, time_ns);
-    intents.handle_custody(key, position.into(), time_ns - 1, Some((0, time_ns)));
-    intents.handle_custody(key, position.into(), time_ns, None);
+    intents.handle_accepted_position(key, position.into(), time_ns - 1, Some((0, time_ns)));
+    intents.handle_accepted_position(key, position.into(), time_ns, None);
     intents.end(key).unwrap()
 }
 
@@ -183,10 +183,10 @@ fn a_late_acknowledgement_does_not_hide_the_batches_of_the_next_owner() {
     let mut world = World::new(0, &[&[(1, "job=a")]]);
     let (mut stalled, mut next) = (Intents::default(), Intents::default());
     stalled.begin(Lineage::new(1, SOURCE, None), None, 0, 1);
-    stalled.handle_custody(1, "in flight".into(), 9, Some((0, 10)));
+    stalled.handle_accepted_position(1, "in flight".into(), 9, Some((0, 10)));
     next.begin(Lineage::new(1, SOURCE, None), stalled.state(1).as_ref(), 0, 2);
     // The first owner continues after a stall, and learns that its batch was delivered.
-    stalled.handle_custody(1, "delivered".into(), 10, None);
+    stalled.handle_accepted_position(1, "delivered".into(), 10, None);
     world.save(0, 1, 1, &stalled.end(1).unwrap());
     let handed = next.end(1).unwrap();
     world.start(0, 1, Some(&handed));
@@ -198,9 +198,9 @@ fn an_earlier_copy_of_a_state_does_not_hide_the_batches_that_were_announced_sinc
     let mut world = World::new(0, &[&[(1, "job=a")]]);
     let mut intents = Intents::default();
     intents.begin(Lineage::new(1, SOURCE, None), None, 0, 1);
-    intents.handle_custody(1, "earlier".into(), 5, None);
+    intents.handle_accepted_position(1, "earlier".into(), 5, None);
     let earlier = intents.state(1).unwrap();
-    intents.handle_custody(1, "announced".into(), 5, Some((0, 10)));
+    intents.handle_accepted_position(1, "announced".into(), 5, Some((0, 10)));
     world.save(0, 1, 1, &intents.state(1).unwrap());
     world.save(0, 1, 1, &earlier);
     world.start(0, 1, Some(&earlier));
