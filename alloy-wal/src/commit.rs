@@ -94,6 +94,11 @@ impl Log {
         self.free_dropped();
         let target = self.watermarks().staged;
         self.write_up_to(target)?;
+        self.sync_if_due()
+    }
+
+    /// Syncs if more bytes are unsynced than the options allow.
+    pub(crate) fn sync_if_due(&self) -> Result<Watermarks> {
         let state = self.lock();
         let (unsynced, watermarks) = (state.unsynced_bytes(), state.watermarks);
         drop(state);
@@ -146,8 +151,8 @@ impl Log {
         state.last_group = std::mem::take(&mut state.sync_callers);
     }
 
-    /// Writes all staged records. Records that cannot be written stay staged.
-    fn lead_write(&self) -> Result<()> {
+    /// Writes all staged records. Records that cannot be written stay staged. Needs the write baton.
+    pub(crate) fn lead_write(&self) -> Result<()> {
         self.rewrite_if_due()?;
         let mut chunks = self.lock().staging.take();
         let mut failures = 0;

@@ -1,6 +1,7 @@
 //! The errors of a log. Each one documents the state of the log after it, and the remedy.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::Position;
@@ -13,8 +14,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[non_exhaustive]
 pub enum Error {
     /// A call to the storage failed. Staged records are still staged, and written records are still
-    /// written. Repeat the call later; [`Error::is_full`] tells whether missing space is the
-    /// reason.
+    /// written. Repeat the call that failed, and not an `append` before it. [`Error::is_full`] tells
+    /// whether missing space is the reason.
     #[error("cannot {operation} {name:?}: {source}")]
     Io {
         /// The operation that failed, as a verb.
@@ -116,6 +117,16 @@ pub enum Error {
     /// [`Log::close`](crate::Log::close) was called. Nothing was accepted. Open the log again.
     #[error("the log is closed")]
     Closed,
+    /// [`Log::append_written`](crate::Log::append_written) could neither write the batch nor withdraw
+    /// it, because another thread has called [`append`](crate::Wal::append) meanwhile. The batch is
+    /// staged. Do not append it again: repeat [`write`](crate::Wal::write).
+    #[error("the records {positions:?} are staged, and the next write repeats them: {source}")]
+    StillStaged {
+        /// The positions of the batch.
+        positions: Range<Position>,
+        /// The error of the write.
+        source: Box<Error>,
+    },
 }
 
 /// The limit that refused a batch.
@@ -143,7 +154,8 @@ impl Error {
     }
 
     /// Returns true if missing space is the reason: a limit of the log is reached, or the disk or a
-    /// quota is full. The log is unchanged, and the call may succeed once there is space.
+    /// quota is full. The same call may succeed once there is space. If it was a `write` or a `sync`, the
+    /// records stay staged, and appending them again would double them.
     pub fn is_full(&self) -> bool {
         match self {
             Error::Full { .. } => true,

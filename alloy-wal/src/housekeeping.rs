@@ -12,7 +12,7 @@ use crate::wakers;
 use crate::{Error, Options, Position, Result, Watermarks};
 
 impl Log {
-    /// Returns the options with which the log was opened.
+    /// Returns the options with which the log was opened, with the size of segments that it uses.
     pub fn options(&self) -> &Options {
         &self.options
     }

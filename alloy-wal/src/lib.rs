@@ -46,9 +46,12 @@
 //! written by the next call that can. [`is_full`](Error::is_full) tells whether missing space is
 //! the reason for an error. Opening, reading, acknowledging, noting and saving cursors and
 //! [`release`](Wal::release) need no free byte. So call `release` even while `write` fails: it may
-//! free the space that `write` needs. A caller that cannot wait takes the staged records back
-//! ([`Log::withdraw_staged`]). The log fails permanently only if its directory is gone
+//! free the space that `write` needs. The log fails permanently only if its directory is gone
 //! ([`Error::Failed`]).
+//!
+//! A failed `write` leaves its records staged, so repeat only the `write`, or take them back with
+//! [`Log::withdraw_staged`]. [`Log::append_written`] appends and writes or does neither, so it can be
+//! repeated after any failure of the disk.
 //!
 //! # Memory
 //!
@@ -101,7 +104,7 @@
 //! | --- | --- |
 //! | `wal.rs` | the trait, and the types it uses |
 //! | `reader.rs` | the loop of a consumer: read a batch, acknowledge it, wait for the next |
-//! | `log.rs`, `commit.rs`, `rewrite.rs`, `read.rs`, `housekeeping.rs`, `closing.rs` | the log on disk |
+//! | `log.rs`, `accepting.rs`, `commit.rs`, `rewrite.rs`, `read.rs`, `housekeeping.rs`, `draining.rs`, `closing.rs` | the log on disk |
 //! | `staging.rs`, `pool.rs` | records that are not yet on disk, recently written records, and their memory |
 //! | `segment.rs`, `frame.rs`, `segment_reader.rs` | the format on disk, and its reader |
 //! | `recovery.rs` | opening the files of a directory as a log |
@@ -119,8 +122,10 @@ mod error;
 mod options;
 mod wal;
 
+mod accepting;
 mod closing;
 mod commit;
+mod draining;
 mod housekeeping;
 mod log;
 mod read;

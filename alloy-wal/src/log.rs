@@ -1,7 +1,8 @@
 //! The log on disk: its state, and the methods of [`Wal`] that need nothing else.
 //!
 //! - `commit.rs` writes and syncs, `rewrite.rs` recovers from a failure of either, `read.rs` reads,
-//!   `housekeeping.rs` saves cursors and frees segments, `closing.rs` ends the log
+//!   `accepting.rs` appends and writes in one call, `housekeeping.rs` saves cursors and frees segments,
+//!   `draining.rs` waits for the consumers, `closing.rs` ends the log
 //!
 //! One lock guards the state. It is never held during disk operations. Three batons, each with one
 //! holder at a time, serialise the disk operations: one for writing, one for syncing, and one for
@@ -19,6 +20,7 @@ use crate::closing::Closing;
 use crate::commit::Baton;
 use crate::consumer::{ConsumerState, Consumers};
 use crate::cursors::{CursorFile, Hint};
+use crate::draining::wake_draining;
 use crate::frame::{PAYLOAD_BYTES_MAX, frame_bytes};
 use crate::recovery::{self, Recovery, Spare};
 use crate::retention::Plan;
@@ -108,6 +110,8 @@ pub(crate) struct State {
     pub(crate) next_spare: u64,
     pub(crate) stats: Stats,
     pub(crate) wakers: Wakers,
+    /// The tasks that wait for the consumers.
+    pub(crate) drain_wakers: Wakers,
 }
 
 /// The holder of a baton, and the number of threads that wait for it.
@@ -150,7 +154,7 @@ impl Log {
     /// # Errors
     /// [`Error::Locked`], [`Error::NewerVersion`], [`Error::Foreign`], [`Error::InvalidOptions`], or [`Error::Io`].
     pub fn open(directory: impl AsRef<Path>, options: Options) -> Result<Log> {
-        options.check()?;
+        let options = options.fitted()?;
         Log::open_on(Arc::new(FileStorage::open(directory)?), options)
     }
 
@@ -159,7 +163,7 @@ impl Log {
     /// # Errors
     /// The errors of [`Log::open`].
     pub fn open_on(storage: Arc<dyn Storage>, options: Options) -> Result<Log> {
-        options.check()?;
+        let options = options.fitted()?;
         let found = recovery::recover(&*storage, &options)?;
         let next = found.next;
         let released = found.segments.front().map_or(next, Segment::base);
@@ -206,6 +210,7 @@ impl Log {
             next_spare,
             stats: Stats { damaged_records: damaged, ..Stats::default() },
             wakers: Wakers::default(),
+            drain_wakers: Wakers::default(),
         };
         Ok(Log {
             options,
@@ -247,38 +252,6 @@ impl Log {
     /// error.
     pub async fn changed(&self, seen: &Watermarks) -> Watermarks {
         std::future::poll_fn(|context| self.poll_watermarks(context, seen)).await
-    }
-
-    /// Withdraws the records that are appended but not written, and returns their positions, which
-    /// will be used again. This is for callers that cannot wait until the disk has space again, and
-    /// that tell their source that nothing was accepted. Without this call the log writes these
-    /// records as soon as it can.
-    ///
-    /// # Errors
-    /// [`Error::Failed`].
-    pub fn withdraw_staged(&self) -> Result<Range<Position>> {
-        // With the write baton, no other thread writes: all records to be withdrawn are in the
-        // staging area.
-        let _held = self.take_baton(Baton::Write, |_| false)?;
-        let mut state = self.lock();
-        let written = state.watermarks.written;
-        let withdrawn = written..state.watermarks.staged;
-        if withdrawn.is_empty() {
-            return Ok(withdrawn);
-        }
-        state.staging.clear();
-        state.watermarks.staged = written;
-        state.consumers.withdraw(written);
-        if std::mem::take(&mut state.has_torn_write) {
-            // IMPORTANT: other records will get the same positions, and the torn write must not
-            // follow them.
-            state.active = None;
-        }
-        state.plan_anew(&self.options);
-        let woken = state.wakers.take();
-        drop(state);
-        wakers::wake(woken);
-        Ok(withdrawn)
     }
 
     #[inline]
@@ -384,7 +357,7 @@ impl Wal for Log {
             _ => state.watermarks.released,
         };
         let (id, new) = state.consumers.find_or_create(name, begin, self.options.max_consumers)?;
-        drop(state);
+        wake_draining(state);
         if new && let Err(error) = self.save_cursors() {
             // The consumer may have been removed meanwhile; then there is nothing to undo.
             let _ = self.lock().consumers.remove(id);
@@ -396,7 +369,9 @@ impl Wal for Log {
 
     fn remove_consumer(&self, id: ConsumerId) -> Result<()> {
         let removed = self.lock().consumers.remove(id)?;
-        self.save_removal().inspect_err(|_| self.lock().consumers.put_back(id, removed))
+        self.save_removal().inspect_err(|_| self.lock().consumers.put_back(id, removed))?;
+        wake_draining(self.lock());
+        Ok(())
     }
 
     fn consumers(&self) -> Vec<Consumer> {
@@ -413,7 +388,9 @@ impl Wal for Log {
         let mut state = self.lock();
         state.check_not_closed()?;
         let written = state.watermarks.written;
-        state.consumers.acknowledge(id, positions, written, self.options.window)
+        state.consumers.acknowledge(id, positions, written, self.options.window)?;
+        wake_draining(state);
+        Ok(())
     }
 
     fn next_unacknowledged(&self, id: ConsumerId, from: Position) -> Result<Position> {

@@ -48,8 +48,7 @@ impl MemoryLog {
     /// # Errors
     /// [`Error::InvalidOptions`].
     pub fn new(options: Options) -> Result<MemoryLog> {
-        options.check()?;
-        Ok(MemoryLog { options, state: Mutex::default() })
+        Ok(MemoryLog { options: options.fitted()?, state: Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

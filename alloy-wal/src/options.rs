@@ -5,15 +5,23 @@ use crate::segment::HEADER_BLOCK;
 use crate::staging::MARK_BYTES;
 use crate::{Error, Result};
 
+/// The default and the minimum of [`Options::segment_bytes`].
+const SEGMENT_BYTES_DEFAULT: u64 = 64 << 20;
+const SEGMENT_BYTES_MIN: u64 = 16 << 10;
+/// The number of segments for records in a log whose segment size follows from its limit. With one
+/// spare, a segment is an eighth of the limit: few records wait for it to be freed, and a large batch fits.
+const FITTED_SEGMENTS: u64 = 7;
+
 /// The sizes and limits of a log. This is a plain struct: set the fields that differ from
 /// [`Options::default`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// The size of a segment file in bytes, a multiple of 4,096 from 16 KiB to 2 GiB. Default 64
-    /// MiB. Space is freed in whole segments, and a batch must fit into one segment.
+    /// The size of a segment file in bytes, a multiple of 4,096 from 16 KiB to 2 GiB. Space is
+    /// freed in whole segments, and a batch must fit into one segment. Default 64 MiB. If `max_bytes`
+    /// is too small for that, the log uses about an eighth of `max_bytes` instead.
     pub segment_bytes: u64,
     /// The maximum number of bytes on disk, including spare segments and cursors. It must be at
-    /// least `spares + 3` segments and 48 KiB. Default 2 GiB.
+    /// least `spares + 3` segments and 48 KiB, so 112 KiB with the other defaults. Default 2 GiB.
     pub max_bytes: u64,
     /// The age in milliseconds after which records may be dropped, acknowledged or not, at the next
     /// [`release`](crate::Wal::release). The limit applies to whole segments. Default: no limit.
@@ -68,7 +76,7 @@ pub enum Policy {
 impl Default for Options {
     fn default() -> Self {
         Options {
-            segment_bytes: 64 << 20,
+            segment_bytes: SEGMENT_BYTES_DEFAULT,
             max_bytes: 2 << 30,
             max_age_ms: None,
             policy: Policy::Refuse,
@@ -103,10 +111,27 @@ impl Options {
             .saturating_sub(cursor_bytes.max(CURSOR_FILES_BYTES))
     }
 
+    /// Returns the checked options. The default size of segments shrinks if `max_bytes` requires it.
+    pub(crate) fn fitted(mut self) -> Result<Options> {
+        if self.segment_bytes == SEGMENT_BYTES_DEFAULT && self.max_bytes < self.least_bytes() {
+            let segments = (self.spares as u64).saturating_add(FITTED_SEGMENTS);
+            let share = self.max_bytes.saturating_sub(CURSOR_FILES_BYTES) / segments;
+            self.segment_bytes = (share / HEADER_BLOCK * HEADER_BLOCK).max(SEGMENT_BYTES_MIN);
+        }
+        self.check()?;
+        Ok(self)
+    }
+
+    /// Returns the smallest `max_bytes` that the other options allow.
+    fn least_bytes(&self) -> u64 {
+        let segments = (self.spares as u64).saturating_add(3).saturating_mul(self.segment_bytes);
+        segments.saturating_add(CURSOR_FILES_BYTES)
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
         let invalid = |reason: String| Err(Error::InvalidOptions { reason });
         if !self.segment_bytes.is_multiple_of(HEADER_BLOCK)
-            || !(16 << 10..=2 << 30).contains(&self.segment_bytes)
+            || !(SEGMENT_BYTES_MIN..=2 << 30).contains(&self.segment_bytes)
         {
             return invalid(format!(
                 "segment_bytes is {}, must be a multiple of 4096 from 16384 to {}",
@@ -114,8 +139,7 @@ impl Options {
                 2u64 << 30
             ));
         }
-        let segments = (self.spares as u64).saturating_add(3).saturating_mul(self.segment_bytes);
-        let least = segments.saturating_add(CURSOR_FILES_BYTES);
+        let least = self.least_bytes();
         if self.max_bytes < least {
             return invalid(format!(
                 "max_bytes is {}, must be at least {least}: three segments, the spares, and the cursors",

@@ -3,13 +3,11 @@
 
 use std::future::poll_fn;
 use std::ops::Range;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
-use std::thread::{self, ThreadId};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-use crate::wakers::thread_waker;
+use crate::wakers::block_on;
 use crate::{ConsumerId, Gap, Item, Log, Position, Read, Record, Result, Start, Wal, Watermarks};
 
 /// Reads a log for one consumer, in batches.
@@ -48,9 +46,6 @@ pub struct Reader<W = Arc<Log>> {
     next: Position,
     /// Records below this may have been acknowledged before the reader comes to them.
     revisited: Position,
-    /// The waker of the thread that waited last. With one waker for each call, those whose time was
-    /// over would pile up in the log until its next change.
-    waker: Option<(ThreadId, Waker)>,
 }
 
 impl<W: Wal> Reader<W> {
@@ -61,7 +56,7 @@ impl<W: Wal> Reader<W> {
     /// The errors of [`Wal::consumer`].
     pub fn new(log: W, consumer: &str, start: Start) -> Result<Reader<W>> {
         let consumer = log.consumer(consumer, start)?;
-        let mut reader = Reader { log, consumer, limit: Read::default(), next: 0, revisited: 0, waker: None };
+        let mut reader = Reader { log, consumer, limit: Read::default(), next: 0, revisited: 0 };
         reader.rewind()?;
         reader.revisited = reader.log.watermarks().written;
         Ok(reader)
@@ -154,25 +149,7 @@ impl<W: Wal> Reader<W> {
     /// Waits like [`changed`](Reader::changed), in a thread that may block. Returns false if there
     /// is nothing to read after `timeout`.
     pub fn wait_changed(&mut self, timeout: Duration) -> bool {
-        let until = Instant::now().checked_add(timeout);
-        let waker = self.waker_of_thread();
-        let mut changed = pin!(self.changed());
-        while changed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-            let left = until.map_or(timeout, |until| until.saturating_duration_since(Instant::now()));
-            if left.is_zero() {
-                return false;
-            }
-            thread::park_timeout(left);
-        }
-        true
-    }
-
-    fn waker_of_thread(&mut self) -> Waker {
-        let me = thread::current().id();
-        match &self.waker {
-            Some((thread, waker)) if *thread == me => waker.clone(),
-            _ => self.waker.insert((me, thread_waker())).1.clone(),
-        }
+        block_on(self.changed(), timeout).is_some()
     }
 
     /// Returns the position at which the next batch begins.
@@ -218,6 +195,8 @@ impl Batch {
 
 #[cfg(test)]
 mod tests {
+    use std::thread;
+
     use super::*;
     use crate::{Error, MemoryLog, Options};
 

@@ -59,6 +59,8 @@ impl State {
             let droppable = self.segments.len() > 1
                 && self.segments.front().is_some_and(|oldest| oldest.extent().end <= self.watermarks.durable);
             if options.policy == Policy::Refuse || !droppable {
+                // A single segment that was written under a larger limit may leave no room for another one.
+                self.lacks_space |= self.segments.len() == 1;
                 return Err(Error::Full { limit: Limit::Disk, bytes: self.max_bytes });
             }
             self.drop_oldest();

@@ -189,10 +189,13 @@ impl Staging {
         self.chunks = chunks;
     }
 
-    /// Discards all staged records.
-    pub(crate) fn clear(&mut self) {
-        self.chunks.clear();
-        self.bytes = 0;
+    /// Discards the staged records from `end` on.
+    pub(crate) fn truncate(&mut self, end: Position) {
+        self.chunks.retain(|chunk| chunk.first < end);
+        if let Some(last) = self.chunks.back_mut() {
+            last.split_off((end - last.first) as usize);
+        }
+        self.bytes = self.chunks.iter().map(|chunk| chunk.buffer.len()).sum();
     }
 
     /// Returns the sizes of the staged batches. The first batch of each chunk includes the mark.

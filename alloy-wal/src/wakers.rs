@@ -1,8 +1,11 @@
-//! The tasks and threads that wait for a change of the watermarks.
+//! The tasks and threads that wait for a change of the log.
 
+use std::cell::OnceCell;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 /// The maximum number of stored wakers. Further ones are woken at once, so that their tasks poll
 /// again.
@@ -47,7 +50,28 @@ impl Wake for Unpark {
     }
 }
 
-/// Returns a waker that unparks the current thread.
+/// Returns the waker that unparks the current thread. A thread has only one: with a new one for each
+/// wait, those whose time was over would pile up in the log until its next change.
 pub(crate) fn thread_waker() -> Waker {
-    Arc::new(Unpark(thread::current())).into()
+    let new = || Waker::from(Arc::new(Unpark(thread::current())));
+    thread_local!(static WAKER: OnceCell<Waker> = const { OnceCell::new() });
+    // A thread that is ending may have lost its variable.
+    WAKER.try_with(|waker| waker.get_or_init(new).clone()).unwrap_or_else(|_| new())
+}
+
+/// Runs the future in the current thread. Returns `None` if it is not ready after `timeout`.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>, timeout: Duration) -> Option<T> {
+    let until = Instant::now().checked_add(timeout);
+    let waker = thread_waker();
+    let mut future = pin!(future);
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(output);
+        }
+        let left = until.map_or(timeout, |until| until.saturating_duration_since(Instant::now()));
+        if left.is_zero() {
+            return None;
+        }
+        thread::park_timeout(left);
+    }
 }

@@ -211,6 +211,9 @@ pub trait Wal: Send + Sync + 'static {
 
     /// Writes all staged records to the file. Concurrent callers share one write. Also syncs if
     /// more bytes are unsynced than the options allow.
+    ///
+    /// After an error the records stay staged: repeat `write`, not `append`.
+    /// [`Log::append_written`](crate::Log::append_written) does both or neither.
     fn write(&self) -> Result<Watermarks>;
 
     /// Writes all staged records and syncs them to the device. Concurrent callers share one sync.

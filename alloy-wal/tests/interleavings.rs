@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use alloy_wal::conformance::{read_all, small_options};
-use alloy_wal::{FaultyStorage, Log, Operation, Start, Wal};
+use alloy_wal::{Error, FaultyStorage, Item, Log, Operation, Start, Wal};
 use shuttle::thread;
 
 /// Runs the test under as many schedules as the environment variable asks for: half of them are
@@ -127,6 +127,53 @@ fn a_reader_sees_all_that_is_written_and_nothing_else() {
         }
         writers.into_iter().for_each(|writer| writer.join().expect("no panic"));
         assert_eq!(log.cursor(consumer).expect("known").acknowledged, 8);
+    });
+}
+
+#[test]
+fn a_batch_is_in_the_log_exactly_if_its_caller_is_told_so() {
+    check(|| {
+        let (storage, log) = open();
+        storage.fail_operation(Operation::Write, ErrorKind::StorageFull, 3);
+        let writers = [b"a", b"b", b"c"].map(|record| {
+            let log = log.clone();
+            thread::spawn(move || match record {
+                b"a" => Some((record, log.append(&[record], 0).expect("room").start)),
+                _ => match log.append_written(&[record], 0) {
+                    Ok(positions) | Err(Error::StillStaged { positions, .. }) => {
+                        Some((record, positions.start))
+                    }
+                    Err(_) => None,
+                },
+            })
+        });
+        let accepted: Vec<_> =
+            writers.into_iter().filter_map(|writer| writer.join().expect("no panic")).collect();
+        storage.heal();
+        log.write().expect("the disk works");
+        let items = read_all(&*log, 0).expect("readable");
+        assert_eq!(items.len(), accepted.len());
+        for (payload, position) in accepted {
+            assert!(
+                matches!(&items[position as usize], Item::Record(record) if record.payload == payload[..])
+            );
+        }
+    });
+}
+
+#[test]
+fn a_wait_for_the_consumers_ends_with_the_last_acknowledgement() {
+    check(|| {
+        let (_, log) = open();
+        let consumers = ["a", "b"].map(|name| log.consumer(name, Start::Oldest).expect("created"));
+        log.append_written(&[b"x"], 0).expect("room");
+        let readers = consumers.map(|consumer| {
+            let log = log.clone();
+            thread::spawn(move || log.acknowledge(consumer, 0..1).expect("written"))
+        });
+        shuttle::future::block_on(log.drained()).expect("open");
+        assert!(log.consumers().iter().all(|consumer| consumer.cursor.acknowledged == 1));
+        readers.into_iter().for_each(|reader| reader.join().expect("no panic"));
     });
 }
 

@@ -2,9 +2,10 @@
 
 use std::os::unix::fs::DirEntryExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use alloy_wal::conformance::{append, read_all, small_options};
-use alloy_wal::{Error, GapReason, Item, Log, Options, Policy, Start, Wal};
+use alloy_wal::{Error, FaultyStorage, GapReason, Item, Log, Options, Policy, Start, Wal};
 
 fn bytes_in(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).expect("readable");
@@ -222,4 +223,37 @@ fn records_that_everybody_has_acknowledged_leave_the_memory() {
         log.release(0).expect("the disk works");
     }
     assert_eq!(log.stats().memory_bytes, 0);
+}
+
+#[test]
+fn max_bytes_alone_is_enough() {
+    let open = |max_bytes| {
+        Log::open_on(Arc::new(FaultyStorage::new(1)), Options { max_bytes, ..Options::default() })
+    };
+    let segment_bytes = |max_bytes| open(max_bytes).expect("opens").options().segment_bytes;
+    assert_eq!(segment_bytes(100 << 20), (100 << 17) - 8192);
+    assert_eq!(segment_bytes(257 << 20), 64 << 20);
+    let error = open(100 << 10).map(drop).expect_err("too small");
+    assert!(error.to_string().contains("at least 114688"), "{error}");
+    for max_bytes in [112 << 10, 200_000, 1_000_003] {
+        let log = open(max_bytes).expect("opens");
+        log.prepare().expect("the disk works");
+        while log.append_written(&[&[7; 1000]], 0).is_ok() {}
+        let stats = log.stats();
+        assert!(stats.disk_bytes <= max_bytes && stats.appended_bytes > max_bytes / 4, "{stats:?}");
+    }
+}
+
+#[test]
+fn a_log_goes_on_under_a_limit_that_is_smaller_than_its_last_segment() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let log = Log::open(directory.path(), Options::default()).expect("opens");
+    let consumer = log.consumer("c", Start::Oldest).expect("created");
+    log.append_written(&[&[7; 300_000]], 0).expect("room");
+    log.close().expect("the disk works");
+    let log =
+        Log::open(directory.path(), Options { max_bytes: 200_000, ..Options::default() }).expect("opens");
+    assert!(log.append_written(&[b"next"], 0).expect_err("the record is needed").is_full());
+    log.acknowledge(consumer, 0..1).expect("written");
+    assert_eq!(log.append_written(&[b"next"], 0).expect("room"), 1..2);
 }
