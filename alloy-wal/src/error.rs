@@ -127,6 +127,15 @@ pub enum Error {
         /// The error of the write.
         source: Box<Error>,
     },
+    /// `MappedStorage` refuses the directory, because a full disk could end the process with SIGBUS there.
+    /// No segment was opened. Use [`FileStorage`](crate::FileStorage), or another volume.
+    #[error("cannot map the segments in {directory:?}: {reason}")]
+    CannotMap {
+        /// The directory.
+        directory: String,
+        /// The promise that the file system or the kernel does not make.
+        reason: String,
+    },
 }
 
 /// The limit that refused a batch.

@@ -7,6 +7,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::sync::{Mutex, MutexGuard};
 
 use crate::segment::lock;
@@ -69,6 +71,8 @@ struct Disk {
     fail_every: Option<(u64, io::ErrorKind)>,
     fail_operation: Option<(Operation, io::ErrorKind, u64)>,
     bad_sectors: Option<(String, Range<u64>)>,
+    /// The storage that has a copy of each file, if there is one.
+    backing: Option<Arc<dyn Storage>>,
 }
 
 #[derive(Default)]
@@ -76,6 +80,8 @@ struct Content {
     now: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// The file of the backing storage with the bytes of `now`. It is created when it is needed.
+    backed: Option<Box<dyn SegmentFile>>,
 }
 
 enum NameChange {
@@ -107,6 +113,15 @@ impl FaultyStorage {
     pub fn new(seed: u64) -> FaultyStorage {
         let disk = Disk { random: seed, ..Disk::default() };
         FaultyStorage { disk: Arc::new(Mutex::new(disk)), epoch: 0 }
+    }
+
+    /// Creates an empty disk with the same faults as [`new`](FaultyStorage::new), whose bytes are written
+    /// to and read from the files of another storage. So tests with crashes and faults also test these files.
+    /// Each one is removed as soon as it is open, and stays open as long as the disk lives.
+    pub fn backed_by(storage: Arc<dyn Storage>, seed: u64) -> FaultyStorage {
+        let faulty = FaultyStorage::new(seed);
+        faulty.lock().backing = Some(storage);
+        faulty
     }
 
     /// Ends the running process and starts another one on the surviving data. All faults are
@@ -180,7 +195,7 @@ impl FaultyStorage {
     pub fn put(&self, name: &str, bytes: Vec<u8>) {
         let mut disk = self.lock();
         let file = disk.files.len();
-        disk.files.push(Content { now: bytes.clone(), durable: bytes, dirty: BTreeSet::new() });
+        disk.files.push(Content { now: bytes.clone(), durable: bytes, ..Content::default() });
         disk.names.insert(name.into(), file);
         disk.durable_names.insert(name.into(), file);
     }
@@ -190,6 +205,7 @@ impl FaultyStorage {
         let mut disk = self.lock();
         let Some(&file) = disk.names.get(name) else { return false };
         let content = &mut disk.files[file];
+        content.backed = None;
         let at = offset as usize;
         if let Some(byte) = content.durable.get_mut(at) {
             *byte ^= 1 << (bit % 8);
@@ -264,6 +280,36 @@ impl Disk {
         Ok(())
     }
 
+    /// Returns the file of the backing storage, if there is one.
+    fn backed(&mut self, file: usize) -> io::Result<Option<&dyn SegmentFile>> {
+        let content = &mut self.files[file];
+        if let (None, Some(storage)) = (&content.backed, &self.backing) {
+            let (name, bytes) = (file.to_string(), content.now.len() as u64);
+            // A file system reserves no less than one byte.
+            let backed = storage.create(&name, bytes.max(1), Fill::Reserve)?;
+            storage.remove(&name)?;
+            backed.truncate(bytes)?;
+            backed.write_at(&content.now, 0)?;
+            content.backed = Some(backed);
+        }
+        Ok(content.backed.as_deref())
+    }
+
+    fn write(&mut self, file: usize, bytes: &[u8], offset: u64) -> io::Result<()> {
+        if let Some(backed) = self.backed(file)? {
+            backed.write_at(bytes, offset)?;
+        }
+        self.files[file].write(bytes, offset as usize);
+        Ok(())
+    }
+
+    /// Returns true if some of these bytes of the file cannot be read.
+    fn is_bad(&self, file: usize, bytes: &Range<u64>) -> bool {
+        self.bad_sectors.as_ref().is_some_and(|(name, bad)| {
+            self.names.get(name) == Some(&file) && bad.start < bytes.end && bytes.start < bad.end
+        })
+    }
+
     fn change_name(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.pending_names.push(change);
@@ -288,6 +334,7 @@ impl Disk {
                 }
             }
             content.now = content.durable.clone();
+            content.backed = None;
             self.files[index] = content;
         }
     }
@@ -388,14 +435,12 @@ impl SegmentFile for FaultyFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let disk = self.storage.call(Operation::Read)?;
-        let end = offset + buffer.len() as u64;
-        if let Some((name, bad)) = &disk.bad_sectors
-            && disk.names.get(name) == Some(&self.file)
-            && bad.start < end
-            && offset < bad.end
-        {
+        let mut disk = self.storage.call(Operation::Read)?;
+        if disk.is_bad(self.file, &(offset..offset + buffer.len() as u64)) {
             return Err(io::Error::other("bad sector"));
+        }
+        if let Some(backed) = disk.backed(self.file)? {
+            return backed.read_at(buffer, offset);
         }
         let Some(rest) = disk.files[self.file].now.get(offset as usize..) else { return Ok(0) };
         let count = rest.len().min(buffer.len());
@@ -410,12 +455,11 @@ impl SegmentFile for FaultyFile {
             if alive {
                 // A failed write leaves any first part of its bytes.
                 let part = disk.random(bytes.len() as u64 + 1) as usize;
-                disk.files[self.file].write(&bytes[..part], offset as usize);
+                disk.write(self.file, &bytes[..part], offset)?;
             }
             return Err(error);
         }
-        disk.files[self.file].write(bytes, offset as usize);
-        Ok(())
+        disk.write(self.file, bytes, offset)
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -430,6 +474,7 @@ impl SegmentFile for FaultyFile {
         if result.is_ok() {
             content.durable.resize(length, 0);
             dirty.into_iter().for_each(|block| content.keep(block));
+            content.backed.as_ref().map_or(Ok(()), |backed| backed.sync())?;
         }
         // After a failure the blocks count as clean: the next sync returns `Ok`, although they are
         // not on the device.
@@ -438,7 +483,24 @@ impl SegmentFile for FaultyFile {
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
         let mut disk = self.storage.call(Operation::Write)?;
-        disk.files[self.file].now.truncate(bytes as usize);
-        Ok(())
+        let content = &mut disk.files[self.file];
+        content.now.truncate(bytes as usize);
+        content.backed.as_ref().map_or(Ok(()), |backed| backed.truncate(content.now.len() as u64))
+    }
+
+    fn window(&self, range: Range<u64>) -> Option<Bytes> {
+        let mut disk = self.storage.lock();
+        if !disk.is_alive(self.storage.epoch) || disk.is_bad(self.file, &range) {
+            return None;
+        }
+        disk.backed(self.file).ok()??.window(range)
+    }
+
+    fn has_windows(&self) -> bool {
+        self.storage.lock().files[self.file].backed.as_ref().is_some_and(|backed| backed.has_windows())
+    }
+
+    fn is_mapped(&self) -> bool {
+        self.storage.lock().backed(self.file).is_ok_and(|backed| backed.is_some_and(SegmentFile::is_mapped))
     }
 }

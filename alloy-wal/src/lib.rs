@@ -70,8 +70,8 @@
 //!
 //! A deleted segment stays readable, because the log holds it open. A segment that is shortened or
 //! overwritten becomes a [`Gap`], because reads copy and check the bytes. Only with
-//! [`Options::map`] can a file that is shortened while it is being read end the process with
-//! SIGBUS, so that option is off by default.
+//! `MappedStorage` or [`Options::map`] can a file that is shortened while it is in use end the process
+//! with SIGBUS, so neither is the default.
 //!
 //! # The files
 //!
@@ -113,7 +113,7 @@
 //! | `options.rs`, `error.rs`, `wakers.rs`, `sync.rs` | options, errors, waiting tasks, locks |
 //! | `inspection.rs` | a read-only view of a log for tools, whether the log is open or not |
 //! | `memory.rs` | an implementation of the trait without a disk |
-//! | `storage.rs`, `storage/` | the interface to the disk |
+//! | `storage.rs`, `storage/` | the interface to the disk, with system calls or memory mappings |
 //! | `faulty_storage.rs`, `conformance.rs` | feature `testing`: a disk with seeded faults, and tests of the contract |
 #![cfg_attr(not(feature = "mmap"), forbid(unsafe_code))]
 #![cfg_attr(feature = "mmap", deny(unsafe_code))]
@@ -164,12 +164,9 @@ pub use options::{Options, Policy};
 pub use reader::{Batch, Reader};
 pub use recovery::Recovery;
 pub use storage::file::{Access, FileStorage};
+#[cfg(feature = "mmap")]
+pub use storage::mapped::MappedStorage;
 pub use storage::{Fill, SegmentFile, Storage};
 pub use wal::{
     Consumer, ConsumerId, Cursor, Gap, GapReason, Item, Position, Read, Record, Start, Stats, Wal, Watermarks,
 };
-
-/// Runs the examples of the guide as doc tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/guides/embed-alloy-wal.md")]
-struct Guide;

@@ -57,6 +57,7 @@ pub struct Options {
     /// populated and locked, so that a device that cannot read causes an error and not a signal. A
     /// mapping is useful for programs that hold many records for a long time and have little memory
     /// besides the page cache. It relies on no other program shortening a segment file meanwhile.
+    /// `MappedStorage` maps all segments, and ignores this option.
     pub map: bool,
 }
 

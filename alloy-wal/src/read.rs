@@ -50,8 +50,7 @@ pub(crate) fn wants(limit: &Read, items: usize, bytes: usize, length: usize) -> 
 enum Source {
     /// No further source: the end is reached, or the records in memory were enough.
     Nothing,
-    /// A segment to be read up to this position. The flag is true if the segment is sealed and may
-    /// be mapped.
+    /// A segment to be read up to this position. The flag is true if the segment may be mapped.
     Segment(Arc<Segment>, Position, bool),
 }
 
@@ -118,13 +117,12 @@ impl Log {
                 state.check_not_closed()?;
                 state.next_source(&mut collected, self.options.map)
             };
-            let Source::Segment(segment, end, sealed) = source else {
+            let Source::Segment(segment, end, map) = source else {
                 self.resumes.leave_disk(from);
                 return Ok(collected.items);
             };
             let before = collected.next;
-            if !self.read_segment(&segment, end, sealed, unreadable, &mut collected)?
-                || collected.next == before
+            if !self.read_segment(&segment, end, map, unreadable, &mut collected)? || collected.next == before
             {
                 // Another log may have written over the segment since this one was closed.
                 self.lock().check_not_closed()?;
@@ -138,13 +136,13 @@ impl Log {
         &self,
         segment: &Segment,
         end: Position,
-        sealed: bool,
+        map: bool,
         unreadable: Unreadable,
         collected: &mut Collected,
     ) -> Result<bool> {
         let bytes = segment.extent().bytes;
         let mut reader = match unreadable {
-            Unreadable::Error => SegmentReader::resume(segment, collected.next, bytes, sealed, &self.resumes),
+            Unreadable::Error => SegmentReader::resume(segment, collected.next, bytes, map, &self.resumes),
             Unreadable::Gap => SegmentReader::over_unreadable(segment, collected.next, bytes),
         };
         if collected.limit.items <= 1 {
@@ -238,6 +236,11 @@ impl State {
         };
         if segment.base() > next {
             collected.gap(next..segment.base(), GapReason::Damaged);
+        }
+        if segment.file.is_mapped() {
+            // IMPORTANT: after a failed sync, the kernel may discard pages that are not durable. Their
+            // records are in memory.
+            return Source::Segment(segment.clone(), segment.extent().end.min(self.watermarks.durable), true);
         }
         let sealed = map && self.active.as_ref().is_none_or(|active| !Arc::ptr_eq(active, segment));
         Source::Segment(segment.clone(), segment.extent().end.min(self.watermarks.written), sealed)

@@ -175,8 +175,7 @@ impl Segment {
         self.file_bytes.load(Ordering::Relaxed)
     }
 
-    /// Frees the space after the last frame, durably. No window may be alive, and no other thread
-    /// may write.
+    /// Frees the space after the last frame, durably. No other thread may write.
     pub(crate) fn shorten(&self) -> Result<()> {
         let bytes = self.extent().bytes;
         self.file.truncate(bytes).map_err(|error| Error::io("shorten", &self.name, error))?;

@@ -96,7 +96,7 @@ pub(crate) struct SegmentReader<'a> {
     /// The offset at which the next frame is expected; `expected` is its position.
     offset: u64,
     expected: Position,
-    /// True if windows may be mapped, because the segment is no longer written to.
+    /// True if windows may be mapped.
     map: bool,
     window: Bytes,
     window_offset: u64,

@@ -2,9 +2,12 @@
 //! removed.
 //!
 //! - `file.rs`: a directory of the operating system
-//! - `mmap.rs`: windows of files mapped for reading; the crate's only unsafe code
+//! - `mapped.rs`: the same, with segments that are written and read through memory mappings
+//! - `mmap.rs`: the mappings; the crate's only unsafe code
 
 pub(crate) mod file;
+#[cfg(feature = "mmap")]
+pub(crate) mod mapped;
 #[cfg(feature = "mmap")]
 mod mmap;
 
@@ -74,7 +77,7 @@ pub trait SegmentFile: Send + Sync {
     /// write, and return `Ok` the next time.
     fn sync(&self) -> io::Result<()>;
 
-    /// Shortens the file. It is called only while no window is alive.
+    /// Shortens the file. No window that is alive reaches beyond the new end.
     fn truncate(&self, bytes: u64) -> io::Result<()>;
 
     /// Returns the bytes of `range` without a copy, if the storage supports it and the file is long
@@ -87,6 +90,13 @@ pub trait SegmentFile: Send + Sync {
 
     /// Returns true if a window of this file is alive, so that the file must not be reused.
     fn has_windows(&self) -> bool {
+        false
+    }
+
+    /// Returns true if the log should read all durable records of this file through
+    /// [`window`](SegmentFile::window), whatever [`Options::map`](crate::Options::map) says, and also while
+    /// it appends to the file. The method must not wait for the disk.
+    fn is_mapped(&self) -> bool {
         false
     }
 }

@@ -1,20 +1,24 @@
 //! Tests that every implementation in this crate keeps the contract.
 
+#[path = "common/backend.rs"]
+mod backend;
+
 use std::sync::Arc;
 
 use alloy_wal::conformance::{Subject, Survives, check};
 use alloy_wal::{Crash, FaultyStorage, Log, MemoryLog, Options, Result, Wal};
+use backend::{Backend, Folder};
 
-struct OnDisk(tempfile::TempDir);
+struct OnDisk(Backend, Folder);
 
 impl Subject for OnDisk {
     fn create(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
-        self.0 = tempfile::tempdir().expect("a temporary directory");
+        self.1 = self.0.folder();
         self.restart(options)
     }
 
     fn restart(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
-        Ok(Arc::new(Log::open(self.0.path(), options)?))
+        Ok(Arc::new(self.0.open(self.1.path(), options)?))
     }
 
     fn survives(&self) -> Survives {
@@ -22,21 +26,33 @@ impl Subject for OnDisk {
     }
 }
 
-struct OnFaultyDisk(FaultyStorage, Crash);
+struct OnFaultyDisk {
+    backend: Backend,
+    storage: FaultyStorage,
+    crash: Crash,
+    _folder: Option<Folder>,
+}
+
+impl OnFaultyDisk {
+    fn new(backend: Backend, seed: u64, crash: Crash) -> OnFaultyDisk {
+        let (storage, _folder) = backend.faulty(seed);
+        OnFaultyDisk { backend, storage, crash, _folder }
+    }
+}
 
 impl Subject for OnFaultyDisk {
     fn create(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
-        self.0 = FaultyStorage::new(self.0.calls());
-        Ok(Arc::new(Log::open_on(Arc::new(self.0.clone()), options)?))
+        *self = OnFaultyDisk::new(self.backend, self.storage.calls(), self.crash);
+        Ok(Arc::new(Log::open_on(Arc::new(self.storage.clone()), options)?))
     }
 
     fn restart(&mut self, options: Options) -> Result<Arc<dyn Wal>> {
-        self.0 = self.0.restart(self.1);
-        Ok(Arc::new(Log::open_on(Arc::new(self.0.clone()), options)?))
+        self.storage = self.storage.restart(self.crash);
+        Ok(Arc::new(Log::open_on(Arc::new(self.storage.clone()), options)?))
     }
 
     fn survives(&self) -> Survives {
-        if self.1 == Crash::Power { Survives::Power } else { Survives::Process }
+        if self.crash == Crash::Power { Survives::Power } else { Survives::Process }
     }
 }
 
@@ -58,20 +74,25 @@ impl Subject for InMemory {
 
 #[test]
 fn the_log_on_disk_keeps_the_contract() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    check(&mut OnDisk(directory)).expect("no error");
+    for &backend in Backend::all() {
+        println!("{backend:?}");
+        check(&mut OnDisk(backend, backend.folder())).expect("no error");
+    }
 }
 
 #[test]
 fn the_log_keeps_the_contract_when_processes_die() {
-    check(&mut OnFaultyDisk(FaultyStorage::new(1), Crash::Process)).expect("no error");
+    for &backend in Backend::all() {
+        println!("{backend:?}");
+        check(&mut OnFaultyDisk::new(backend, 1, Crash::Process)).expect("no error");
+    }
 }
 
 #[test]
 fn the_log_keeps_the_contract_when_power_fails() {
-    for seed in 0..20 {
-        println!("seed {seed}");
-        check(&mut OnFaultyDisk(FaultyStorage::new(seed), Crash::Power)).expect("no error");
+    for (backend, seed) in Backend::each(0..20) {
+        println!("{backend:?}, seed {seed}");
+        check(&mut OnFaultyDisk::new(backend, seed, Crash::Power)).expect("no error");
     }
 }
 

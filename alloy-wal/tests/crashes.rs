@@ -5,22 +5,23 @@ mod common;
 
 use alloy_wal::Crash;
 use common::Run;
+use common::backend::Backend;
 
 const STEPS: u32 = 120;
 
 #[test]
 fn a_crash_at_any_storage_call_keeps_every_promise() {
-    for seed in 1..4 {
+    for (backend, seed) in Backend::each(1..4) {
         let calls = {
-            let mut run = Run::small(seed);
+            let mut run = Run::on(backend, seed);
             assert!(run.open());
             (0..STEPS).for_each(|_| drop(run.step()));
             run.storage.calls()
         };
         for crash in [Crash::Process, Crash::Power] {
             for call in 0..calls {
-                println!("seed {seed}, {crash:?} at call {call}");
-                let mut run = Run::small(seed);
+                println!("{backend:?}, seed {seed}, {crash:?} at call {call}");
+                let mut run = Run::on(backend, seed);
                 run.storage.crash_at(call);
                 if run.open() {
                     (0..STEPS).for_each(|_| drop(run.step()));
@@ -35,9 +36,9 @@ fn a_crash_at_any_storage_call_keeps_every_promise() {
 
 #[test]
 fn many_crashes_in_a_row_keep_every_promise() {
-    for seed in 0..150 {
-        println!("seed {seed}");
-        let mut run = Run::small(seed);
+    for (backend, seed) in Backend::each(0..150) {
+        println!("{backend:?}, seed {seed}");
+        let mut run = Run::on(backend, seed);
         assert!(run.open());
         for _ in 0..12 {
             let steps = run.random.below(80);
@@ -54,14 +55,14 @@ fn many_crashes_in_a_row_keep_every_promise() {
 
 #[test]
 fn a_crash_during_recovery_keeps_every_promise() {
-    for seed in 0..40 {
-        let mut run = Run::small(seed);
+    for (backend, seed) in Backend::each(0..40) {
+        let mut run = Run::on(backend, seed);
         assert!(run.open());
         (0..100).for_each(|_| drop(run.step()));
         run.log = None;
         run.storage = run.storage.restart(Crash::Power);
         for call in 0..6 {
-            println!("seed {seed}, call {call}");
+            println!("{backend:?}, seed {seed}, call {call}");
             run.storage.crash_at(call * 3);
             run.open();
             run.log = None;

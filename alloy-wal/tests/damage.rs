@@ -1,11 +1,15 @@
 //! Tests that damage costs exactly the damaged records, and that the log reports their positions.
 
+#[path = "common/backend.rs"]
+mod backend;
+
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use alloy_wal::conformance::{append, assert_genuine, payload, read_all, small_options};
 use alloy_wal::{Gap, GapReason, Item, Log, Options, Position, Start, Wal};
+use backend::{Backend, Folder};
 
 fn segments(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = fs::read_dir(directory)
@@ -17,13 +21,18 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
+/// Returns the ways to read a segment: each storage, and `Options::map`.
+fn readings() -> impl Iterator<Item = (Backend, bool)> {
+    Backend::all().iter().map(|&backend| (backend, false)).chain([(Backend::Plain, true)])
+}
+
 fn options() -> Options {
     Options { segment_bytes: 4 << 20, cache_bytes: 0, max_staged_bytes: 64 << 20, ..Options::default() }
 }
 
-/// Creates a log of `count` records, synced and closed.
-fn filled(count: u64, options: &Options) -> tempfile::TempDir {
-    let directory = tempfile::tempdir().expect("a temporary directory");
+/// Creates a log of `count` records, synced and closed, in a folder that every storage can open.
+fn filled(count: u64, options: &Options) -> Folder {
+    let directory = Backend::all().last().expect("there is one").folder();
     let log = Log::open(directory.path(), options.clone()).expect("opens");
     log.consumer("keeper", Start::Oldest).expect("created");
     for _ in 0..count / 32 {
@@ -74,14 +83,14 @@ fn check(log: &Log, count: u64, lost: std::ops::Range<Position>) {
 #[test]
 fn one_flipped_bit_among_8192_records_costs_exactly_one_record() {
     let directory = filled(8192, &options());
-    for map in [true, false] {
+    for (backend, map) in readings() {
         // A flipped bit in the length, the ordinal, the checksum or the payload damages only this
         // record.
         for at in [-16, -12, -8, -4, 0, 8] {
             let (path, offset) = find(directory.path(), 4000);
             let hit = offset.checked_add_signed(at).expect("inside of the file");
             flip(&path, hit);
-            let log = Log::open(directory.path(), Options { map, ..options() }).expect("opens");
+            let log = backend.open(directory.path(), Options { map, ..options() }).expect("opens");
             assert_eq!(log.recovery().damaged, [], "no need to look at it when opening");
             check(&log, 8192, 4000..4001);
             assert_eq!(log.stats().damaged_records, 1);
@@ -204,9 +213,9 @@ fn rot_of_acknowledged_records_at_the_end_is_told_from_a_torn_write() {
 
 #[test]
 fn a_file_shortened_while_the_log_is_open_is_a_gap_and_no_signal() {
-    for map in [false, true] {
+    for (backend, map) in readings() {
         let directory = filled(320, &small_options());
-        let log = Log::open(directory.path(), Options { map, ..small_options() }).expect("opens");
+        let log = backend.open(directory.path(), Options { map, ..small_options() }).expect("opens");
         let path = segments(directory.path())[1].clone();
         OpenOptions::new().write(true).open(path).expect("opens").set_len(4096).expect("shortened");
         let items = read_all(&log, 0).expect("readable");

@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use alloy_wal::conformance::{append, payload, read_all, small_options};
 use alloy_wal::{Crash, Error, FaultyStorage, Item, Log, Operation, Options, Read, Wal};
+use common::backend::Backend;
 use common::{Run, assert_records};
 
 #[test]
 fn any_single_failed_call_is_survived() {
     for kind in [ErrorKind::Other, ErrorKind::StorageFull] {
-        for call in 0..250 {
-            println!("{kind:?} at call {call}");
-            let mut run = Run::small(3);
+        for (backend, call) in Backend::each(0..250) {
+            println!("{backend:?}, {kind:?} at call {call}");
+            let mut run = Run::on(backend, 3);
             run.storage.fail_call(call, kind);
             let mut opened = run.open();
             if !opened {
@@ -37,10 +38,10 @@ fn any_single_failed_call_is_survived() {
 
 #[test]
 fn when_every_nth_call_fails_promises_are_kept_and_errors_are_told() {
-    for nth in 1..60 {
+    for (backend, nth) in Backend::each(1..60) {
         for kind in [ErrorKind::Other, ErrorKind::StorageFull] {
-            println!("{kind:?} at every {nth}th call");
-            let mut run = Run::small(nth);
+            println!("{backend:?}, {kind:?} at every {nth}th call");
+            let mut run = Run::on(backend, nth);
             assert!(run.open());
             run.storage.fail_every(nth, kind);
             for _ in 0..200 {

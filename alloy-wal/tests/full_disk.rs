@@ -1,6 +1,9 @@
 //! Tests on a real file system that is full: a tmpfs of four megabytes, mounted by the test.
 //! They need the right to mount; `faults.rs` has the same tests on a disk in memory.
 
+#[path = "common/backend.rs"]
+mod backend;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
@@ -8,24 +11,29 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use alloy_wal::conformance::{append, payload, read_all};
-use alloy_wal::{Item, Log, Options, Start, Wal};
+use alloy_wal::{Error, Item, Log, MappedStorage, Options, Start, Wal};
+use backend::Backend;
 
 /// Runs one test at a time. When another test starts a program, the new process holds all open
 /// files of this process for a moment, and freed space stays occupied until then.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// A mounted tmpfs. It is unmounted on drop.
+/// A mounted file system. It is unmounted on drop.
 struct Mounted(tempfile::TempDir, #[expect(dead_code)] MutexGuard<'static, ()>);
 
 impl Mounted {
     fn new(bytes: u64) -> Mounted {
+        Mounted::of_type("tmpfs", bytes)
+    }
+
+    fn of_type(name: &str, bytes: u64) -> Mounted {
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let options = format!("size={bytes}");
-        let arguments = ["-t", "tmpfs", "-o", &options, "tmpfs"];
+        let arguments = ["-t", name, "-o", &options, name];
         let output =
             Command::new("mount").args(arguments).arg(directory.path()).output().expect("there is mount");
-        assert!(output.status.success(), "cannot mount a tmpfs: {output:?}");
+        assert!(output.status.success(), "cannot mount a {name}: {output:?}");
         Mounted(directory, alone)
     }
 }
@@ -72,8 +80,8 @@ fn take_the_rest(path: &Path) {
     while file.write_all(&[1; 4096]).is_ok() {}
 }
 
-fn run(directory: &Path) {
-    let log = Log::open(directory, options()).expect("opens");
+fn run(backend: Backend, directory: &Path) {
+    let log = backend.open(directory, options()).expect("opens");
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     let written = fill(&log);
     assert!(written > 1000, "{written}");
@@ -99,7 +107,7 @@ fn run(directory: &Path) {
     take_the_rest(&directory.join("others"));
     let now = log.watermarks();
     drop(log);
-    let log = Log::open(directory, options()).expect("opening needs no space");
+    let log = backend.open(directory, options()).expect("opening needs no space");
     assert!(log.watermarks().written >= now.written);
     check(&log, log.watermarks().released, log.watermarks().written);
 
@@ -138,6 +146,37 @@ fn a_read_only_file_system_is_an_error_that_says_so() {
 #[test]
 #[ignore = "needs root, to mount a file system"]
 fn a_full_file_system_refuses_without_a_signal_and_without_losing_anything() {
-    let mounted = Mounted::new(4 << 20);
-    run(mounted.0.path());
+    for &backend in Backend::all() {
+        let mounted = Mounted::new(4 << 20);
+        run(backend, mounted.0.path());
+    }
+}
+
+/// A backup program may restore a prepared segment as a sparse file.
+#[test]
+#[ignore = "needs root, to mount a file system"]
+fn a_segment_without_its_space_is_an_error_and_no_signal() {
+    for &backend in Backend::all() {
+        let mounted = Mounted::new(4 << 20);
+        let options = Options { spares: 1, ..options() };
+        let spare = File::create(mounted.0.path().join("spare-1")).expect("created");
+        spare.set_len(options.segment_bytes).expect("a hole needs no space");
+        let log = backend.open(mounted.0.path(), options).expect("opens");
+        let others = mounted.0.path().join("others");
+        take_the_rest(&others);
+        let error = log.append_written(&[&[7; 50_000]], 0).expect_err("no page has space");
+        assert!(error.is_full(), "{backend:?}: {error}");
+        std::fs::remove_file(others).expect("removable");
+        append(&log, 100).expect("room");
+        check(&log, 0, log.sync().expect("there is space again").durable);
+    }
+}
+
+#[test]
+#[ignore = "needs root, to mount a file system"]
+fn mapping_is_refused_on_a_file_system_that_promises_no_space() {
+    let mounted = Mounted::of_type("ramfs", 4 << 20);
+    let error = MappedStorage::open(mounted.0.path()).map(drop).expect_err("ramfs reserves nothing");
+    assert!(matches!(error, Error::CannotMap { .. }) && error.to_string().contains("ext4"), "{error}");
+    Log::open(mounted.0.path(), options()).expect("the other storage works");
 }

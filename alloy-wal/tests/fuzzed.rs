@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+#[path = "common/backend.rs"]
+mod backend;
 #[path = "../../fuzz/checks/wal_directory.rs"]
 mod wal_directory;
 #[path = "../../fuzz/checks/wal_operations.rs"]

@@ -2,8 +2,11 @@
 //! record is lost after it was reported as written.
 //!
 //! The test runs itself as the child process. The child appends, makes the records as durable as
-//! the level requires, and prints each position that is covered. Each level has 20 rounds; for
-//! thousands of them run `ALLOY_WAL_KILLS=1000 cargo test --release -p alloy-wal --test killed`.
+//! the level requires, and prints each position that is covered. Each level has 20 rounds with each
+//! storage; for thousands of them run `ALLOY_WAL_KILLS=1000 cargo test --release -p alloy-wal --test killed`.
+
+#[path = "common/backend.rs"]
+mod backend;
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
@@ -11,8 +14,10 @@ use std::sync::{Mutex, PoisonError};
 
 use alloy_wal::conformance::{append, payload, read_all, small_options};
 use alloy_wal::{Item, Log, Options, Policy, Result, Start, Wal, Watermarks};
+use backend::Backend;
 
 const DIRECTORY: &str = "ALLOY_WAL_KILLED_DIRECTORY";
+const BACKEND: &str = "ALLOY_WAL_KILLED_BACKEND";
 const KILLS: &str = "ALLOY_WAL_KILLS";
 const ROUNDS: u64 = 20;
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -57,18 +62,24 @@ fn a_killed_process_keeps_what_it_committed() {
 
 fn kill_at_random(test: &str, level: Level) {
     if let Some(directory) = std::env::var_os(DIRECTORY) {
-        return child(directory.as_ref(), level);
+        let is_mapped = std::env::var(BACKEND).is_ok_and(|name| name == "Mapped");
+        return child(if is_mapped { Backend::Mapped } else { Backend::Plain }, directory.as_ref(), level);
     }
+    Backend::all().iter().for_each(|&backend| kill_children(test, backend));
+}
+
+fn kill_children(test: &str, backend: Backend) {
     // NOTE: when another thread starts a child, that child holds copies of all open files of this
     // process until its exec. If the lock of a log is among them, the next child would find the log
     // locked.
     let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory = backend.folder();
     let rounds = std::env::var(KILLS).ok().and_then(|text| text.parse().ok()).unwrap_or(ROUNDS);
     for round in 0..rounds {
         let mut child = Command::new(std::env::current_exe().expect("this test"))
             .args([test, "--exact", "--nocapture", "-q"])
             .env(DIRECTORY, directory.path())
+            .env(BACKEND, format!("{backend:?}"))
             .stdout(Stdio::piped())
             .spawn()
             .expect("started");
@@ -82,12 +93,12 @@ fn kill_at_random(test: &str, level: Level) {
         child.kill().expect("killed");
         child.wait().expect("dead");
         output.read_to_string(&mut lines).expect("readable");
-        check(directory.path(), &lines, round);
+        check(backend, directory.path(), &lines, round);
     }
 }
 
-fn child(directory: &std::path::Path, level: Level) {
-    let log = Log::open(directory, options()).expect("opens");
+fn child(backend: Backend, directory: &std::path::Path, level: Level) {
+    let log = backend.open(directory, options()).expect("opens");
     let consumer = log.consumer("c", Start::Oldest).expect("created");
     println!();
     for step in 0.. {
@@ -107,7 +118,7 @@ fn child(directory: &std::path::Path, level: Level) {
     }
 }
 
-fn check(directory: &std::path::Path, lines: &str, round: u64) {
+fn check(backend: Backend, directory: &std::path::Path, lines: &str, round: u64) {
     // The last line may be incomplete.
     let complete = lines.rsplit_once('\n').map_or("", |(complete, _)| complete);
     let last = |word: &str| {
@@ -116,7 +127,7 @@ fn check(directory: &std::path::Path, lines: &str, round: u64) {
     };
     let (written, noted, saved) = (last("written"), last("noted"), last("saved"));
     assert!(written > 0, "round {round}: the child came to nothing: {lines}");
-    let log = Log::open(directory, options()).expect("opens");
+    let log = backend.open(directory, options()).expect("opens");
     let now = log.watermarks();
     assert!(now.durable >= written, "round {round}: {now:?} but {written} was written");
     let items = read_all(&log, now.released).expect("readable");

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use alloy_wal::conformance::{read_all, small_options};
 use alloy_wal::{FaultyStorage, Inspection, Item, Log, Wal};
 
+use crate::backend::Backend;
+
 /// The files that a directory may hold, by the first byte of their part of the input.
 const NAMES: [&str; 8] = [
     "00000000000000000001.wal",
@@ -29,7 +31,11 @@ fn put_files(storage: &FaultyStorage, mut input: &[u8]) {
 }
 
 pub(crate) fn check(input: &[u8]) {
-    let storage = FaultyStorage::new(1);
+    Backend::all().iter().for_each(|&backend| check_on(backend, input));
+}
+
+fn check_on(backend: Backend, input: &[u8]) {
+    let (storage, _folder) = backend.faulty(1);
     put_files(&storage, input);
     if let Ok(inspection) = Inspection::on(Arc::new(storage.clone())) {
         for segment in &inspection.segments {

@@ -1,13 +1,18 @@
 //! Any calls, crashes and faults: what was promised is there, and nothing is invented. Two bytes of the input are one call.
 
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::sync::Arc;
 
 use alloy_wal::conformance::{payload, read_all, small_options};
 use alloy_wal::{ConsumerId, Crash, Cursor, FaultyStorage, Item, Log, Start, Wal};
 
+use crate::backend::Backend;
+
 /// Longer inputs find nothing that shorter ones do not.
 const CALLS_MAX: usize = 200;
+
+type Append = fn(&Log, &[&[u8]], u64) -> alloy_wal::Result<Range<u64>>;
 
 struct World {
     storage: FaultyStorage,
@@ -35,11 +40,12 @@ impl World {
         }
     }
 
-    fn append(&self, count: u8) {
+    fn append(&self, count: u8, append: Append) {
         let first = self.log.watermarks().staged;
         let batch: Vec<Vec<u8>> = (first..first + u64::from(count % 8)).map(payload).collect();
         let batch: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
-        let _ = self.log.append(&batch, 0);
+        let end = append(&self.log, &batch, 0).map_or(first, |positions| positions.end);
+        assert_eq!(self.log.watermarks().staged, end, "an error leaves nothing of the batch");
     }
 
     fn crash(self, power: bool) -> World {
@@ -87,7 +93,8 @@ impl World {
 
     fn call(mut self, call: u8, argument: u8) -> World {
         match call % 12 {
-            0..=2 => self.append(argument),
+            0..=1 => self.append(argument, Log::append),
+            2 => self.append(argument, Log::append_written),
             3 => drop(self.log.write()),
             4 => drop(self.log.sync()),
             5 => {
@@ -130,9 +137,12 @@ impl World {
 }
 
 pub(crate) fn check(input: &[u8]) {
-    let mut world = World::open(FaultyStorage::new(input.len() as u64));
-    for call in input.chunks_exact(2).take(CALLS_MAX) {
-        world = world.call(call[0], call[1]);
+    for &backend in Backend::all() {
+        let (storage, _folder) = backend.faulty(input.len() as u64);
+        let mut world = World::open(storage);
+        for call in input.chunks_exact(2).take(CALLS_MAX) {
+            world = world.call(call[0], call[1]);
+        }
+        world.crash(true);
     }
-    world.crash(true);
 }

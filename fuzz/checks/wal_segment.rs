@@ -3,15 +3,19 @@
 use std::sync::Arc;
 
 use alloy_wal::conformance::{read_all, small_options};
-use alloy_wal::{FaultyStorage, Log, Wal};
+use alloy_wal::{Log, Wal};
+
+use crate::backend::Backend;
 
 pub(crate) fn check(bytes: &[u8]) {
-    ["00000000000000000001.wal", "CURSORS", "NOTES"].into_iter().for_each(|name| check_file(name, bytes));
+    // Only segments are mapped.
+    Backend::all().iter().for_each(|&backend| check_file(backend, "00000000000000000001.wal", bytes));
+    ["CURSORS", "NOTES"].into_iter().for_each(|name| check_file(Backend::Plain, name, bytes));
 }
 
 /// The salt of a segment is in its header, so bytes that begin with one reach the frames behind it.
-fn check_file(name: &str, bytes: &[u8]) {
-    let storage = FaultyStorage::new(1);
+fn check_file(backend: Backend, name: &str, bytes: &[u8]) {
+    let (storage, _folder) = backend.faulty(1);
     storage.put(name, bytes.to_vec());
     let Ok(log) = Log::open_on(Arc::new(storage), small_options()) else { return };
     let start = log.watermarks().released;

@@ -1,6 +1,8 @@
 //! `checks/wal_operations.rs` says what must hold.
 #![no_main]
 
+#[path = "../../alloy-wal/tests/common/backend.rs"]
+mod backend;
 #[path = "../checks/wal_operations.rs"]
 mod wal_operations;
 

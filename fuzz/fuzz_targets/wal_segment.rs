@@ -1,6 +1,8 @@
 //! `checks/wal_segment.rs` says what must hold.
 #![no_main]
 
+#[path = "../../alloy-wal/tests/common/backend.rs"]
+mod backend;
 #[path = "../checks/wal_segment.rs"]
 mod wal_segment;
 

@@ -106,6 +106,28 @@ impl FileStorage {
         Ok(FileStorage { directory, access: Access::default(), handle, lock: None })
     }
 
+    #[cfg(feature = "mmap")]
+    pub(super) fn handle(&self) -> &File {
+        &self.handle
+    }
+
+    pub(super) fn create_file(&self, name: &str, bytes: u64, fill: Fill) -> io::Result<OpenFile> {
+        self.check_writable()?;
+        let path = self.directory.join(name);
+        let created = create(&path, bytes, fill, self.access);
+        if created.is_err() {
+            // An incomplete file would occupy the space that is missing. If removing fails too,
+            // nothing changes.
+            let _ = fs::remove_file(&path);
+        }
+        created.map(OpenFile::new)
+    }
+
+    pub(super) fn open_file(&self, name: &str) -> io::Result<OpenFile> {
+        let path = self.directory.join(name);
+        OpenOptions::new().read(true).write(self.lock.is_some()).open(path).map(OpenFile::new)
+    }
+
     fn check_writable(&self) -> io::Result<()> {
         self.lock.as_ref().map(drop).ok_or_else(|| io::ErrorKind::ReadOnlyFilesystem.into())
     }
@@ -125,21 +147,11 @@ impl Storage for FileStorage {
     }
 
     fn create(&self, name: &str, bytes: u64, fill: Fill) -> io::Result<Box<dyn SegmentFile>> {
-        self.check_writable()?;
-        let path = self.directory.join(name);
-        let created = create(&path, bytes, fill, self.access);
-        if created.is_err() {
-            // An incomplete file would occupy the space that is missing. If removing fails too,
-            // nothing changes.
-            let _ = fs::remove_file(&path);
-        }
-        created.map(|file| Box::new(OpenFile::new(file)) as Box<dyn SegmentFile>)
+        Ok(Box::new(self.create_file(name, bytes, fill)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn SegmentFile>> {
-        let file =
-            OpenOptions::new().read(true).write(self.lock.is_some()).open(self.directory.join(name))?;
-        Ok(Box::new(OpenFile::new(file)))
+        Ok(Box::new(self.open_file(name)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -204,14 +216,14 @@ fn reserve(file: &File, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-struct OpenFile {
-    file: File,
+pub(super) struct OpenFile {
+    pub(super) file: File,
     #[cfg(feature = "mmap")]
-    windows: super::mmap::Windows,
+    pub(super) windows: super::mmap::Windows,
 }
 
 impl OpenFile {
-    fn new(file: File) -> OpenFile {
+    pub(super) fn new(file: File) -> OpenFile {
         OpenFile {
             file,
             #[cfg(feature = "mmap")]
@@ -252,7 +264,7 @@ impl SegmentFile for OpenFile {
 
     #[cfg(feature = "mmap")]
     fn window(&self, range: Range<u64>) -> Option<Bytes> {
-        self.windows.map(&self.file, range)
+        self.windows.map(&self.file, range, super::mmap::Pages::Locked)
     }
 
     #[cfg(not(feature = "mmap"))]
@@ -262,6 +274,6 @@ impl SegmentFile for OpenFile {
 
     #[cfg(feature = "mmap")]
     fn has_windows(&self) -> bool {
-        self.windows.alive()
+        self.windows.alive(&self.file)
     }
 }

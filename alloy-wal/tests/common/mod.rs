@@ -1,11 +1,15 @@
 //! A log on a faulty disk, with seeded random calls, and the checks after each crash.
 #![allow(dead_code)] // Each test binary uses a part of it.
 
+pub(crate) mod backend;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use alloy_wal::conformance::{assert_genuine, payload, read_all, small_options};
 use alloy_wal::{ConsumerId, Crash, FaultyStorage, Item, Log, Options, Position, Result, Start, Wal};
+
+use self::backend::{Backend, Folder};
 
 /// A seeded random generator, good enough to choose calls.
 pub(crate) struct Random(pub u64);
@@ -46,12 +50,23 @@ pub(crate) struct Run {
     pub(crate) consumer: Option<ConsumerId>,
     pub(crate) promises: Promises,
     pub(crate) random: Random,
+    _folder: Option<Folder>,
 }
 
 impl Run {
     pub(crate) fn new(seed: u64, options: Options) -> Run {
+        Run::with(Backend::Plain, seed, options)
+    }
+
+    pub(crate) fn on(backend: Backend, seed: u64) -> Run {
+        Run::with(backend, seed, small_options())
+    }
+
+    fn with(backend: Backend, seed: u64, options: Options) -> Run {
+        let (storage, _folder) = backend.faulty(seed);
         Run {
-            storage: FaultyStorage::new(seed),
+            storage,
+            _folder,
             options,
             log: None,
             consumer: None,
