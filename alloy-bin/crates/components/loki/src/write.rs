@@ -11,7 +11,7 @@ use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
     Batching, EndpointBlock, Form, Group, Options, Piece, Rejection, Retry, Sink, SinkArguments,
-    SinkComponent, WalBlock,
+    SinkComponent, WalBlock, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
@@ -21,7 +21,7 @@ use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_l
 pub struct Arguments {
     external_labels: BTreeMap<String, String>,
     endpoints: Vec<EndpointArguments>,
-    wal: WalBlock,
+    wal: WalSettings,
 }
 
 /// An `endpoint` block.

@@ -10,7 +10,8 @@ use crate::request::{encode, unpack};
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Retry, Sink, SinkArguments, SinkComponent, WalBlock,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Retry, Sink, SinkArguments, SinkComponent,
+    WalBlock, WalSettings,
 };
 use alloy_formats::SpliceError;
 use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent, write_metrics};
@@ -20,7 +21,7 @@ use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileConte
 pub struct Arguments {
     external_labels: BTreeMap<String, String>,
     endpoints: Vec<EndpointArguments>,
-    wal: WalBlock,
+    wal: WalSettings,
 }
 
 /// An `endpoint` block.

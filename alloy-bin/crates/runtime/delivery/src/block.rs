@@ -193,7 +193,29 @@ pub(super) fn folder(name: &str) -> String {
     name.chars().map(safe).collect()
 }
 
-/// The `wal` block: the limits of each endpoint's log.
+/// The whole `wal` block.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct WalSettings {
+    /// The limits of each endpoint's log.
+    pub block: WalBlock,
+}
+
+impl Decode for WalSettings {
+    fn decode(body: &mut Body<'_>) -> Self {
+        WalSettings { block: WalBlock::decode(body) }
+    }
+}
+
+impl std::ops::Deref for WalSettings {
+    type Target = WalBlock;
+
+    fn deref(&self) -> &WalBlock {
+        &self.block
+    }
+}
+
+/// The limits of each endpoint's log in the `wal` block.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WalBlock {
     /// The limits of the log.

@@ -91,7 +91,7 @@ pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
 
 pub use clearance::{Clear, Clearance};
 
-pub use block::{EndpointBlock, WalBlock};
+pub use block::{EndpointBlock, WalBlock, WalSettings};
 pub use budget::{MaxSize, limit_logs};
 pub use flush_limit::FlushLimit;
 pub use journal::{Journal, Staged, StoredRecord};

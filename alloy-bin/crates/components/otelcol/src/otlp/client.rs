@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderName, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
-use alloy_delivery::WalBlock;
+use alloy_delivery::WalSettings;
 use alloy_formats::telemetry::Signal;
 use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
 use alloy_otlp_core::Packing;
@@ -18,7 +18,7 @@ use alloy_otlp_core::Packing;
 pub struct Common {
     pub(super) queue: Queue,
     pub(super) retry: RetryBlock,
-    pub(super) wal: WalBlock,
+    pub(super) wal: WalSettings,
 }
 
 impl Common {

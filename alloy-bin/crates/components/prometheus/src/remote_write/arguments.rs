@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use alloy_config::{Body, Decode};
-use alloy_delivery::{self, EndpointBlock, WalBlock};
+use alloy_delivery::{self, EndpointBlock, WalSettings};
 use alloy_formats::Sends;
 use alloy_http::AwsOptions;
 use alloy_relabel::Rules;
@@ -14,7 +14,7 @@ use alloy_relabel::Rules;
 pub struct Arguments {
     pub(super) external_labels: BTreeMap<String, String>,
     pub(super) endpoints: Vec<EndpointArguments>,
-    pub(super) wal: WalBlock,
+    pub(super) wal: WalSettings,
 }
 
 /// An `endpoint` block.
