@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Fuzzes every target in fuzz_targets, or those named, for so many seconds each (60), two at a time:
+# Fuzzes the targets in fuzz_targets whose names begin with a PREFIX, or all, for so many seconds each (60). It compiles only
+# what they need. Up to three targets run at the same time, and more than that two at a time:
 #
-#     fuzz/run.sh [SECONDS] [TARGET...]
-#     fuzz/run.sh repeat [TARGET...]
+#     fuzz/run.sh [SECONDS] [PREFIX...]
+#     fuzz/run.sh repeat [PREFIX...]
 #
 # `repeat` tries the seeds, and the same 5,000 inputs each time, or as many as fit into 20 seconds: a check of a change must not
 # depend on chance.
@@ -12,18 +13,32 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-limit=-max_total_time=${1:-60}
+seconds=60
+if [[ ${1:-} =~ ^([0-9]+|repeat)$ ]]; then seconds=$1 && shift; fi
+limit=-max_total_time=$seconds
 learned=$PWD/corpus
-shift || true
-targets=("$@")
-if [ ${#targets[@]} -eq 0 ]; then
-    for file in fuzz_targets/*.rs; do targets+=("$(basename "$file" .rs)"); done
-fi
+targets=() build=(--no-default-features)
+for prefix in "${@:-}"; do
+    for file in "fuzz_targets/$prefix"*.rs; do
+        if [ ! -e "$file" ]; then
+            echo "no target begins with \"$prefix\". The targets are:" $(basename -s .rs fuzz_targets/*.rs) >&2
+            exit 2
+        fi
+        target=$(basename "$file" .rs)
+        if [[ " ${targets[*]:-} " == *" $target "* ]]; then continue; fi
+        targets+=("$target") build+=(--bin "$target")
+        case $target in
+            wal_*) ;;
+            cluster_*) build+=(--features cluster) ;;
+            *) build+=(--features agent) ;;
+        esac
+    done
+done
 
 host=$(rustc -vV | sed -n 's/^host: //p')
 # A folder of its own: the flags differ from everybody else's. With --target they do not reach build scripts.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/fuzz"
-if [ "$limit" = -max_total_time=repeat ]; then
+if [ "$seconds" = repeat ]; then
     limit="-seed=1 -runs=5000 -max_total_time=20"
     # What earlier runs have learned would change the inputs.
     learned=$CARGO_TARGET_DIR/learned
@@ -31,11 +46,16 @@ if [ "$limit" = -max_total_time=repeat ]; then
     # So few inputs do not need fast code, which takes long to build.
     export CARGO_PROFILE_RELEASE_OPT_LEVEL=1
 fi
+if ! command -v "${CXX:-c++}" >/dev/null; then
+    echo "libFuzzer needs a C++ compiler: install one, such as g++, or set CXX" >&2
+    exit 2
+fi
 coverage="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4"
 coverage+=" -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table"
 coverage+=" -Cllvm-args=-sanitizer-coverage-trace-compares"
 RUSTFLAGS="--cfg fuzzing $coverage -Cdebug-assertions -Coverflow-checks -Ccodegen-units=1" \
-    cargo build --release --quiet --target "$host"
+    cargo build --release --quiet --target "$host" "${build[@]}"
+echo "compiled after $SECONDS s, fuzzing ${targets[*]}"
 
 # fuzz TARGET: prints one line if nothing is found, else what was.
 fuzz() {
@@ -54,4 +74,4 @@ fuzz() {
 }
 export -f fuzz
 export host learned limit
-printf '%s\n' "${targets[@]}" | xargs -P 2 -I{} bash -c 'fuzz {}'
+printf '%s\n' "${targets[@]}" | xargs -P "$((${#targets[@]} <= 3 ? 3 : 2))" -I{} bash -c 'fuzz {}'
