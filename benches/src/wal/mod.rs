@@ -8,6 +8,7 @@
 //! | `limits.rs` | memcpy into hot pages; raw `pwrite` and `fdatasync` into prepared files |
 //! | `replay.rs` | reading a log back, opening it, memory |
 //! | `report.rs` | which cases, and the tables of docs/benchmarks.md |
+//! | `storages.rs` | mapped segments beside `pwrite` and `pread` |
 //! | `table.rs` | medians and tables |
 
 pub mod alloy;
@@ -15,6 +16,7 @@ pub mod append;
 pub mod limits;
 pub mod replay;
 pub mod report;
+mod storages;
 pub mod table;
 
 use std::path::Path;
@@ -94,13 +96,16 @@ pub fn run(rivals: &[&dyn Candidate]) {
     };
     let directory = value("--directory").map_or_else(std::env::temp_dir, Into::into);
     let named = |name: &str| arguments.iter().any(|argument| argument == name);
-    let all = !["append", "replay", "sustained"].into_iter().any(named);
+    let all = !["append", "replay", "storages", "sustained"].into_iter().any(named);
     if all || named("append") {
         let only = value("--only").unwrap_or_default();
         report::append(rivals, number("--rounds", 7), &only, &directory);
     }
     if all || named("replay") {
         report::replay(number("--gib", 1), &directory);
+    }
+    if all || named("storages") {
+        storages::compare(number("--rounds", 7), &directory);
     }
     if all || named("sustained") {
         report::sustained(number("--gib", 1), &directory);

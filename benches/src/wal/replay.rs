@@ -110,7 +110,7 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Drops the segments from the page cache.
-fn forget(directory: &Path) {
+pub(super) fn forget(directory: &Path) {
     for path in segments(directory) {
         let file = File::open(path).expect("readable");
         file.sync_all().expect("a disk that syncs");
