@@ -26,6 +26,12 @@ impl Log {
         state.active.as_ref().map_or(0, room)
     }
 
+    /// Returns true if there was no space for the last segment that was needed or prepared. Until there is,
+    /// [`release`](crate::Wal::release) also reuses the only segment, as soon as all consumers have passed it.
+    pub fn lacks_space(&self) -> bool {
+        self.lock().lacks_space
+    }
+
     pub(crate) fn save_all_cursors(&self) -> Result<()> {
         self.sync_acknowledged()?;
         self.save_durable_cursors()
@@ -254,6 +260,7 @@ impl Log {
         self.lock().check()?;
         while let Some(name) = self.begin_spare() {
             let created = self.create_spare(&name, fill);
+            self.lock().lacks_space = created.as_ref().is_err_and(Error::is_full);
             let (spare, result) = match created {
                 Ok(file) => (Some(Spare { name, file }), Ok(())),
                 Err(error) => (None, Err(error)),

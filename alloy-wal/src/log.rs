@@ -80,7 +80,7 @@ pub(crate) struct State {
     /// True if the last write into the active segment failed. It may have left whole frames after
     /// the end of the segment.
     pub(crate) has_torn_write: bool,
-    /// True if there was no space for the last segment that was needed.
+    /// True if there was no space for the last segment that was needed or prepared.
     pub(crate) lacks_space: bool,
     /// The end of the durable records: recovery begins to scan there.
     pub(crate) hint: Hint,

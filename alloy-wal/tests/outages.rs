@@ -101,6 +101,23 @@ fn a_log_opens_notes_and_frees_on_a_disk_without_a_free_byte() {
 }
 
 #[test]
+fn the_only_segment_is_reused_before_it_is_full_if_no_spare_fits() {
+    let mut run = Run::small(1);
+    assert!(run.open());
+    let log = run.log();
+    append(&*log, 1).expect("room");
+    log.write().expect("the disk works");
+    run.storage.set_capacity(Some(used(&run.storage)));
+    for _ in 0..20 {
+        append(&*log, 20).expect("room");
+        log.write().expect("the segment has room");
+        assert!(log.prepare().expect_err("no space for a spare").is_full() && log.lacks_space());
+        acknowledge_all(&run);
+        log.release(0).expect("no space is needed");
+    }
+}
+
+#[test]
 fn after_any_outage_the_log_goes_on_by_itself() {
     let kinds = [
         ErrorKind::StorageFull,

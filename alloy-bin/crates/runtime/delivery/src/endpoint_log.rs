@@ -302,7 +302,12 @@ impl EndpointLog {
         if let Err(error) = self.wal.acknowledge(self.consumer, positions.clone()) {
             tracing::error!(endpoint = self.keeper.endpoint(), %error, ?positions, "cannot acknowledge; it will be sent again");
         }
-        self.release_bases();
+        // The bases must not keep the only segment of a full disk.
+        if self.wal.lacks_space() {
+            self.make_room()
+        } else {
+            self.release_bases()
+        }
         self.acknowledged.send_replace(());
     }
 

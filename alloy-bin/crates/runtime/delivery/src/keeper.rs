@@ -110,6 +110,7 @@ impl Keeper {
         let mut failing: Option<Instant> = None;
         loop {
             let stop = self.stop.load(Ordering::Acquire);
+            let written_before = log.watermarks().written;
             let mut done = write(log);
             let mut seen = log.watermarks();
             if done.is_ok() && seen.durable < seen.written && (stop || synced.elapsed() >= self.sync_interval)
@@ -118,7 +119,7 @@ impl Keeper {
                 synced = Instant::now();
             }
             if stop || done.is_err() || failing.is_some() || tidied.elapsed() >= TIDY_INTERVAL {
-                done = tidy(log, done.is_ok() && failing.is_none());
+                done = tidy(log, done.is_ok() && failing.is_none(), written_before);
                 tidied = Instant::now();
                 seen = log.watermarks();
             }
@@ -192,13 +193,15 @@ fn write(log: &Log) -> alloy_wal::Result<()> {
 /// Saves the cursor, frees delivered segments, writes records that found no room before, and
 /// prepares the next segment. `is_well` means that the disk can be written. In that case a spare
 /// segment only saves time, so a full disk is no error: the log continues in the space that it has.
-/// Otherwise, preparing a segment shows that there is space again, although nothing may be staged.
+/// Otherwise the outage ends when a record after `written_before` is written, or when a segment can be prepared,
+/// because nothing may be staged.
 ///
 /// The next segment is prepared when the last one is half full. Until then a delivered segment usually
 /// takes its place, and no new file is needed.
-fn tidy(log: &Log, is_well: bool) -> alloy_wal::Result<()> {
+fn tidy(log: &Log, is_well: bool, written_before: Position) -> alloy_wal::Result<()> {
     log.release(now_ms())?;
     write(log)?;
+    let is_well = is_well || log.watermarks().written > written_before;
     if is_well && log.segment_room() > log.options().segment_bytes / 2 {
         return Ok(());
     }

@@ -97,7 +97,8 @@ impl EndpointLog {
         if self.ended.is_cancelled() {
             return Err(Error::Failed(CLOSED.to_owned()));
         }
-        match self.keeper.stage(|round| self.stage(pieces, round, stamp_ms)).map_err(Error::Full)? {
+        let staged = self.keeper.stage(|round| self.stage(pieces, round, stamp_ms));
+        match staged.inspect_err(|_| self.make_room()).map_err(Error::Full)? {
             (Ok(positions), round) => Ok((positions.end, round)),
             (Err(error), _) if error.is_full() => {
                 self.make_room();

@@ -77,6 +77,39 @@ async fn who_waits_for_a_disk_that_fills_up_is_told_in_time() {
     assert_eq!(items.len(), 1, "what was refused is not there");
 }
 
+/// Another program fills the volume while the log has one segment. The endpoint is slow: it acknowledges
+/// records only when the disk refuses more.
+async fn one_segment(with_points: Option<crate::WithPoints>) {
+    let (folder, disk) = (tempfile::tempdir().unwrap(), FaultyStorage::new(1));
+    let limits = alloy_wal::Options { segment_bytes: 64 << 10, ..Default::default() };
+    let log = Arc::new(Log::open_on(Arc::new(disk.clone()), limits).unwrap());
+    alloy_wal::Wal::prepare(&*log).unwrap();
+    disk.set_capacity(Some(disk.files().iter().map(|(_, bytes)| bytes).sum()));
+    let endpoint_log = EndpointLog::of(log, folder.path(), "a", &LogLimits::default(), with_points).unwrap();
+    let series = Series { fingerprint: 1, points: Bytes::from(vec![7; 4096]) };
+    let accepting = async {
+        for number in 0..24 {
+            let piece = [Piece { series: Some(series.clone()), ..large_record(number) }];
+            eventually("the log goes on", async || endpoint_log.accept(&piece).await.ok()).await;
+        }
+    };
+    let delivering = async {
+        let mut trouble = endpoint_log.disk_trouble();
+        while trouble.changed().await.is_ok() {
+            if trouble.borrow().is_some() {
+                endpoint_log.acknowledge_all(0..endpoint_log.written_end());
+            }
+        }
+    };
+    tokio::select! { () = accepting => {}, () = delivering => panic!("the log has ended") }
+    assert_eq!((endpoint_log.written_end(), endpoint_log.state().segments), (24, 1));
+}
+
+#[tokio::test]
+async fn a_log_with_one_segment_goes_on_when_the_volume_is_full() {
+    tokio::join!(one_segment(None), one_segment(Some(alloy_formats::with_points)));
+}
+
 /// The log lines of this thread.
 #[derive(Clone, Default)]
 struct CapturedLog(Arc<std::sync::Mutex<Vec<u8>>>);
