@@ -18,6 +18,9 @@ use crate::{Error, Result};
 /// The number of bytes that are mapped at once for writing. Mapped pages count as resident memory of
 /// the process, so this is far less than a segment.
 const REGION_BYTES: u64 = 2 << 20;
+/// Smaller writes turn read-ahead off. It loads large folios, and a store makes a whole folio dirty: with a
+/// sync after each 8 KiB, the device would write 65 times as much.
+const SMALL_WRITE_BYTES: usize = 256 << 10;
 
 /// A directory whose preallocated segments are written and read through memory mappings. Records
 /// that are read are slices of the page cache: nothing is copied.
@@ -134,7 +137,8 @@ impl MappedFile {
             Some(last) => region.insert(last),
             None => {
                 let range = offset..end.max(offset + REGION_BYTES).min(file_bytes);
-                region.insert(Region::map(&self.plain.file, range)?)
+                let next = Region::map(&self.plain.file, range)?;
+                region.insert(if bytes.len() < SMALL_WRITE_BYTES { next.without_read_ahead()? } else { next })
             }
         };
         region.store(bytes, offset)

@@ -93,6 +93,12 @@ impl Region {
         Ok(Region { map, start: range.start })
     }
 
+    /// Makes the kernel load only the pages that are written, each on its own.
+    pub(super) fn without_read_ahead(self) -> io::Result<Region> {
+        self.map.advise(memmap2::Advice::Random)?;
+        Ok(self)
+    }
+
     /// Returns true if these bytes of the file are mapped.
     pub(super) fn covers(&self, range: Range<u64>) -> bool {
         self.start <= range.start && range.end <= self.start + self.map.len() as u64
