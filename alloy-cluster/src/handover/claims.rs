@@ -6,8 +6,8 @@
 //!
 //! The new owner asks all members if no previous owner is known, because this node or the key is new. It also
 //! does so if the previous owner answers that it does not act on the key, because that member may have passed the
-//! key on in a view that this node has not seen, and if the copy is from a member that is alive. Members without the
-//! key answer at once, so asking all members takes one round trip.
+//! key on in a view that this node has not seen, and if the successor has no copy or one from a member that is alive.
+//! Members without the key answer at once, so asking all members takes one round trip.
 
 use std::time::Instant;
 
@@ -131,10 +131,10 @@ impl Handover {
         let (waiting, asked) = match (owner, successor) {
             (Some(owner), _) if owner != self.me && lives(&owner) => (vec![owner], Asked::OwnerBefore),
             (Some(owner), Some(successor)) if owner != self.me && trusts_copy => {
-                if successor == self.me {
+                if successor == self.me && self.has_copy(key) {
                     return self.start(now, key, Knowledge::Uncertain);
                 }
-                match lives(&successor) {
+                match successor != self.me && lives(&successor) {
                     true => (vec![successor], Asked::Successor),
                     false => (self.others(), Asked::Everybody),
                 }
@@ -142,6 +142,11 @@ impl Handover {
             _ => (self.others(), Asked::Everybody),
         };
         self.claim(now, key, waiting, asked);
+    }
+
+    /// Returns false if the owner that is gone has sent no copy. It may have been the owner only in this node's view.
+    fn has_copy(&self, key: Key) -> bool {
+        self.entries.get(&key).is_some_and(|entry| entry.copy.is_some())
     }
 
     /// Returns true if the key's state is from another member that is alive. That member may still act on the key,
@@ -204,9 +209,9 @@ impl Handover {
 
     /// Continues a claim for which no answers are missing.
     fn conclude(&mut self, now: Instant, key: Key, knowledge: Knowledge) {
-        let has_living_writer = self.has_living_writer(key);
+        let may_run_elsewhere = self.has_living_writer(key) || !self.has_copy(key);
         let Some(claim) = self.claim_of(key) else { return };
-        if claim.asked == Asked::OwnerBefore || claim.asked == Asked::Successor && has_living_writer {
+        if claim.asked == Asked::OwnerBefore || claim.asked == Asked::Successor && may_run_elsewhere {
             let others = self.others();
             self.claim(now, key, others, Asked::Everybody);
         } else {

@@ -200,3 +200,18 @@ fn a_key_whose_next_owner_dies_before_it_claims_it_is_handed_to_the_one_after() 
         }
     }
 }
+
+#[test]
+fn a_node_that_has_no_copy_of_a_dead_owner_asks_all_members() {
+    let (now, stale, current) = (Instant::now(), view_of(&["a", "b", "dead"]), view_of(&["a", "b"]));
+    let is_dead_then_b =
+        |key: &Key| Rendezvous.owner(*key, &stale) == Some(2) && Rendezvous.owner(*key, &current) == Some(1);
+    let key = (0..).find(is_dead_then_b).unwrap();
+    // The node has just started, and has heard of a member whose keys `a` has taken over long ago.
+    let mut b = Handover::new("b".into(), HandoverOptions::default(), Arc::new(Rendezvous));
+    b.set_view(now, stale);
+    b.set_keys(now, [key]);
+    b.set_view(now, current);
+    assert_eq!(b.poll_event(), None);
+    assert!(std::iter::from_fn(|| b.poll_message()).any(|(to, _)| to.as_str() == "a"));
+}
