@@ -1,4 +1,4 @@
-//! The agent beside others, on the same work in the same run: `cargo bench -p benches --bench agent -- --help`
+//! The agent beside others, on the same work in the same run: `cargo bench -p benches --features agent --bench agent -- --help`
 //!
 //! | file | what |
 //! | --- | --- |

@@ -52,6 +52,7 @@ pub struct Network {
     pub(super) started: Vec<Started>,
     pub(super) newest: BTreeMap<Key, u64>,
     pub(super) state_bytes: u64,
+    pub(super) bytes_sent: u64,
     keys: Vec<Key>,
     /// The versions of the protocol that new nodes speak, and their sharder.
     speaks: Versions,
@@ -79,6 +80,7 @@ impl Network {
             started: Vec::new(),
             newest: BTreeMap::new(),
             state_bytes: 0,
+            bytes_sent: 0,
             keys: (0..keys).collect(),
             speaks: Versions::SPOKEN,
             sharder: Arc::new(Rendezvous),
@@ -380,6 +382,11 @@ impl Network {
         let (packets, bytes) = stats
             .fold((0, 0), |(packets, bytes), stats| (packets + stats.packets_sent, bytes + stats.bytes_sent));
         (packets, bytes, self.state_bytes)
+    }
+
+    /// Returns the bytes of all datagrams and messages so far, including those of nodes that have stopped.
+    pub fn bytes_sent(&self) -> u64 {
+        self.bytes_sent
     }
 
     /// Returns every start of a key so far, in order.

@@ -178,6 +178,7 @@ impl Network {
     }
 
     fn send_packet(&mut self, from: &NodeName, from_address: SocketAddr, to: SocketAddr, bytes: Bytes) {
+        self.bytes_sent += bytes.len() as u64;
         let Some(receiver) = self.by_address.get(&to) else { return };
         let is_cut = !self.cut.is_empty() && self.cut.contains(&(from.clone(), receiver.clone()));
         let slow = self.slow.get(receiver).copied().unwrap_or_default();
@@ -198,6 +199,7 @@ impl Network {
     }
 
     fn send_message(&mut self, from: &NodeName, to: NodeName, is_state: bool, bytes: Bytes) {
+        self.bytes_sent += bytes.len() as u64;
         let pair = (from.clone(), to.clone());
         let Some(incarnation) = self.nodes.get(&to).map(|node| node.incarnation) else { return };
         // A stream needs both directions.
