@@ -17,6 +17,7 @@ use crate::link::Incoming;
 use crate::place::{Lookup, Place};
 use crate::swim::check_metadata;
 use crate::udp::Udp;
+use crate::worker::Workers;
 use crate::{
     Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused, Swim,
     SwimConfig, Timing, Transport, View,
@@ -260,7 +261,9 @@ fn assemble(
         commands,
         incoming: Arc::new(Mutex::new(Some(incoming_queue))),
         events: Arc::new(Mutex::new(Some(event_queue))),
+        event_sender: events.downgrade(),
         counters: counters.clone(),
+        workers: Arc::default(),
     };
     let parts = Parts {
         swim,
@@ -284,7 +287,6 @@ pub(crate) enum Command {
     Send { to: NodeName, channel: String, payload: Bytes },
     Accept(TcpStream),
     SetKeys(Option<KeyRing>, oneshot::Sender<()>),
-    Tell(ClusterEvent),
 }
 
 /// The handle to a running node. It is cheap to clone, and all clones refer to the same node.
@@ -295,7 +297,10 @@ pub struct Cluster {
     commands: mpsc::Sender<Command>,
     incoming: Arc<Mutex<Option<mpsc::Receiver<Incoming>>>>,
     events: Arc<Mutex<Option<mpsc::Receiver<ClusterEvent>>>>,
+    /// The sender is weak, so that the queue of events ends with the driver.
+    event_sender: mpsc::WeakSender<ClusterEvent>,
     counters: Arc<Counters>,
+    pub(crate) workers: Arc<Workers>,
 }
 
 impl Cluster {
@@ -330,6 +335,18 @@ impl Cluster {
         self.events.lock().expect("no code panics while holding it").take()
     }
 
+    /// Takes the queue of [events](Cluster::events), and returns a future that calls `handle` for each of them until the
+    /// node has ended. The future ends at once if the queue was taken before.
+    pub fn for_each_event<F: FnMut(ClusterEvent)>(&self, mut handle: F) -> impl Future<Output = ()> + use<F> {
+        let events = self.events();
+        async move {
+            let Some(mut events) = events else { return };
+            while let Some(event) = events.recv().await {
+                handle(event);
+            }
+        }
+    }
+
     /// Takes over a stream that begins with [`LINK_MAGIC`](crate::LINK_MAGIC). The caller must have
     /// peeked at these bytes without consuming them.
     pub async fn accept(&self, stream: TcpStream) {
@@ -354,9 +371,7 @@ impl Cluster {
             return Ok(view.clone());
         }
         let view = self.view();
-        let event = ClusterEvent::TooSmall { members: view.members().len(), wanted };
-        // Sending fails only after the driver has ended. Nobody reads the events then.
-        let _ended = self.commands.send(Command::Tell(event)).await;
+        self.tell(ClusterEvent::TooSmall { members: view.members().len(), wanted });
         Err(view)
     }
 
@@ -390,15 +405,42 @@ impl Cluster {
     /// Returns the current problems between this node and others that a person has to correct.
     ///
     /// Nodes that belong to other clusters are listed for two minutes after their last packet. The connections to the
-    /// other members are checked one after the other, every 10 s, if the node was created by [`bind`].
+    /// other members are checked one after the other, every 10 s, if the node was created by [`bind`]. The list includes
+    /// members whose [workers](crate::Worker) have another sharder or other options.
     pub fn problems(&self) -> Vec<PeerProblem> {
-        self.counters.problems.lock().expect("no code panics while holding it").clone()
+        let mut problems = self.counters.problems.lock().expect("no code panics while holding it").clone();
+        for problem in self.workers.problems() {
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+        problems
     }
 
     /// Returns the largest difference between the clocks of other members and this node's, in milliseconds. It is
     /// positive if the other clock is ahead, and 0 as long as no member has told its time.
     pub fn clock_offset_ms(&self) -> i64 {
         self.counters.clock_offset_ms.load(Ordering::Relaxed)
+    }
+
+    /// Adds an event to the queue, unless that is full or the driver has ended.
+    pub(crate) fn tell(&self, event: ClusterEvent) {
+        if let Some(events) = self.event_sender.upgrade() {
+            let _full_or_closed = events.try_send(event);
+        }
+    }
+
+    /// Sets the phase of an active node to leaving, without waiting for the driver.
+    pub(crate) fn begin_leaving(&self) {
+        if self.view().member(self.me()).is_some_and(|me| me.phase == Phase::Active) {
+            let _full_or_ended =
+                self.commands.try_send(Command::SetPhase(Phase::Leaving, oneshot::channel().0));
+        }
+    }
+
+    /// Returns the newer process that runs under this node's name, if this node has withdrawn.
+    pub(crate) fn namesake(&self) -> Option<&Node> {
+        self.counters.namesake.get()
     }
 
     /// Sends a command and waits until it is acknowledged. Returns at once if the driver has ended.

@@ -1,9 +1,9 @@
 //! Counters that the handle, the driver and the links share.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use crate::{Lease, PeerProblem, Refused, SwimStats};
+use crate::{Lease, Node, PeerProblem, Refused, SwimStats};
 
 /// The counters of a node since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,6 +57,8 @@ pub(crate) struct Counters {
     pub(crate) links_to_self: AtomicU64,
     /// True if the places to join contain an address of another node, or a name that could not be resolved yet.
     pub(crate) has_candidates: AtomicBool,
+    /// The newer process that runs under this node's name, once this node has withdrawn.
+    pub(crate) namesake: OnceLock<Node>,
     pub(crate) problems: Mutex<Vec<PeerProblem>>,
     /// The largest difference between this node's clock and that of another member, in milliseconds.
     pub(crate) clock_offset_ms: AtomicI64,

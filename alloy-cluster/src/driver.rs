@@ -88,7 +88,7 @@ pub struct Driver {
     waiting: Vec<oneshot::Sender<()>>,
     leaving: Option<Leaving>,
     checks: Checks,
-    /// False if the caller has its own transport, which may have no streams.
+    /// False if the caller has its own transport, which may have no streams, and after the node has withdrawn.
     has_checks: bool,
 }
 
@@ -264,7 +264,6 @@ impl Driver {
                 self.swim.set_keys(keys);
                 let _gone = done.send(());
             }
-            Command::Tell(event) => self.tell(event),
             Command::Leave(done) => self.leave(done),
         }
     }
@@ -332,6 +331,13 @@ impl Driver {
         while let Some(event) = self.swim.poll_event() {
             let solved = self.checks.follow(Instant::now(), &event);
             if matches!(event, ClusterEvent::Problem(_) | ClusterEvent::ForeignCluster(_)) {
+                self.publish_problems();
+            }
+            if let ClusterEvent::NameTaken(other) = &event {
+                self.counters.namesake.get_or_init(|| other.clone());
+                // A withdrawn node hears no packets by its own choice. Checks would report them as blocked.
+                self.has_checks = false;
+                self.checks.end();
                 self.publish_problems();
             }
             self.tell(event);

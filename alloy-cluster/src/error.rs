@@ -1,7 +1,7 @@
-//! Errors that can occur when a node joins a cluster.
+//! Errors that can occur when a node joins a cluster, and those that end a worker.
 
-/// The reason why a node could not be set up. After any of these errors, nothing runs and nothing
-/// is bound.
+/// The reason why a node could not be set up, or why a worker has ended. A node that could not be set up
+/// has bound nothing.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -43,4 +43,28 @@ pub enum Error {
     /// `Worker::with_incoming`.
     #[error("the queue of incoming messages is taken: pass the worker its messages (Worker::with_incoming)")]
     IncomingTaken,
+    /// Another worker with this name runs on the member. It continues; this one has not started.
+    #[error("a worker named `{name}` runs on this member already: give each worker its own name")]
+    #[non_exhaustive]
+    WorkerExists {
+        /// The name of both workers.
+        name: String,
+    },
+    /// A newer process runs under this node's name. The worker has stopped its jobs, and the node has withdrawn.
+    #[error("another node runs under the name {} at {}: give each member its own name", other.name, other.address)]
+    #[non_exhaustive]
+    NameTaken {
+        /// The other process.
+        other: crate::Node,
+    },
+    /// The worker's [store](crate::StateStore) cannot be read, and no job has started. Or the worker could neither
+    /// hand over nor save its last states: the keys continue with older ones.
+    #[error("the store of the worker `{worker}` has failed: {source}")]
+    #[non_exhaustive]
+    Store {
+        /// The name of the worker.
+        worker: String,
+        /// The error of the store.
+        source: std::io::Error,
+    },
 }

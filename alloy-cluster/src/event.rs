@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::{Node, NodeName, PeerProblem, Phase};
+use crate::{Node, NodeName, PeerProblem, Phase, WorkerReport};
 
 /// One change of state in the cluster, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,4 +79,6 @@ pub enum ClusterEvent {
         /// The reason of the failure.
         reason: String,
     },
+    /// A worker of this node has a fault with its jobs, its keys or its store.
+    Worker(WorkerReport),
 }

@@ -1,5 +1,8 @@
 //! [`Hint`]: the members of the last view, saved for the next start.
 
+#[cfg(feature = "tokio")]
+mod following;
+
 use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};

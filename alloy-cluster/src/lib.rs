@@ -7,7 +7,8 @@
 //!
 //! [`bind`] joins a cluster. A [`Worker`] runs a function for each key that this node owns.
 //! [`Swim`] is the same protocol without sockets. A [`Sharder`] ranks the
-//! owners of a key in a [`View`]. [`Handover`] moves keys and their state when the owners change.
+//! owners of a key in a [`View`]. [`Handover`] moves keys and their state when the owners change,
+//! a [`HandoverDriver`] connects it with the cluster, and a [`StateStore`] keeps the states on disk.
 //! [`Backlogs`] keeps the results of a key in order if its last owner has not delivered them yet.
 //!
 //! A node that no longer hears any other node takes over no keys for
@@ -33,6 +34,7 @@ mod bounded;
 
 mod backlogs;
 mod handover;
+mod store;
 
 mod swim;
 
@@ -64,6 +66,8 @@ mod driver;
 #[cfg(feature = "tokio")]
 mod findings;
 #[cfg(feature = "tokio")]
+mod handover_driver;
+#[cfg(feature = "tokio")]
 mod link;
 #[cfg(feature = "tokio")]
 mod link_seal;
@@ -76,6 +80,7 @@ mod config;
 mod error;
 mod event;
 mod problem;
+mod worker_report;
 
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -102,9 +107,11 @@ pub use rendezvous::Rendezvous;
 pub use ring::Ring;
 pub use seal::KeyRing;
 pub use sharder::{Key, Rank, Sharder};
+pub use store::{SavedState, StateFile, StateFolder, StateStore};
 pub use swim::{Refused, Swim, SwimConfig, SwimStats};
 pub use transport::Transport;
 pub use view::{Member, Phase, View};
+pub use worker_report::{WorkerReport, WorkerReportKind};
 
 #[cfg(feature = "tokio")]
 pub use {
@@ -112,12 +119,8 @@ pub use {
     counters::{Stats, Traffic},
     driver::Driver,
     frame::LINK_MAGIC,
+    handover_driver::{Group, Groups, HandoverDriver},
     link::Incoming,
     udp::Udp,
-    worker::{Departure, KeyState, StopSignal, Worker, WorkerHandle},
+    worker::{Departure, JobStats, KeyState, StopSignal, Worker, WorkerHandle},
 };
-
-/// Runs the examples of the guide as documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/guides/embed-alloy-cluster.md")]
-struct Guide;

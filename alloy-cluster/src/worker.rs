@@ -1,41 +1,63 @@
 //! [`Worker`]: runs an async function for each key that this node owns.
 //!
-//! - `worker/jobs.rs`: the running functions, and what they are given
+//! | file in `worker/` | content |
+//! | --- | --- |
+//! | `handle.rs` | [`WorkerHandle`], and the items of the keys |
+//! | `key_state.rs` | the state and the stop signal that a job gets |
+//! | `session.rs` | the loop of a running worker, and its departure |
+//! | `jobs.rs` | the tasks of the jobs, with their deadlines |
+//! | `saver.rs` | the calls of the store |
+//! | `shared.rs` | the handover that all these use |
+//! | `registry.rs` | the workers of one member, and their driver |
 
+mod handle;
 mod jobs;
+mod key_state;
+mod registry;
+mod saver;
+mod session;
+mod shared;
 
+use std::collections::BTreeMap;
+use std::io;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use tokio::sync::mpsc;
-use tokio::time::{sleep, sleep_until, timeout, timeout_at};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
 
-use self::jobs::{Jobs, Shared};
-pub use self::jobs::{KeyState, StopSignal};
+use self::handle::Items;
+pub use self::handle::{JobStats, WorkerHandle};
+use self::jobs::{Jobs, Work};
+pub use self::key_state::{KeyState, StopSignal};
+use self::registry::Registration;
+pub(crate) use self::registry::Workers;
+use self::saver::{Saver, Store};
+use self::session::Session;
+use self::shared::Shared;
 use crate::{
-    Cluster, Error, Event, Handover, HandoverOptions, HandoverStats, Incoming, Key, KeyProblem, Membership,
-    Phase, Rendezvous, Version, View,
+    Cluster, Error, Group, Handover, HandoverOptions, Hint, Incoming, Key, Membership, Rendezvous, StateStore,
 };
 
-/// Time for which an idle worker sleeps if nothing happens.
-const IDLE: Duration = Duration::from_secs(3600);
-/// Time that functions get to return after they were told to stop, when nobody takes their keys.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
-/// Time that the last states get to reach their new owners before this node says goodbye.
-const FLUSH_PAUSE: Duration = Duration::from_millis(200);
+/// The longest patience. A longer one could not be added to the time.
+const PATIENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The longest time for the last save.
+const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 
-/// Runs an async function for each key that this node owns, and hands the keys over when owners
-/// change.
+/// Runs an async function, a *job*, for each key that this node owns, and hands the keys over when owners change.
 ///
-/// All members give the same keys to workers of the same name. Each key then runs on one member at a
-/// time, with the exceptions that [`Handover`] lists. Its function gets the key, the
-/// [state](KeyState) that the last owner left, and a [signal](StopSignal) to stop. When it is told to
-/// stop, it finishes what it does, saves its state and returns; only then the next owner starts.
+/// All members give the same keys to workers of the same name. Each key then runs on one member at a time, with the
+/// exceptions that [`Handover`] lists. Its job gets the key or [your item](Worker::with_items), the [state](KeyState) that
+/// the last owner left, and a [signal](StopSignal) to stop. When it is told to stop, it finishes what it does, saves its
+/// state and returns; only then the next owner starts.
 ///
-/// - A function that returns by itself is done: it starts again only on another member.
-/// - A function that panics is started again after a second, with its last state.
+/// - A job that returns by itself is done: it starts again only on another member.
+/// - A job that panics is started again after a second, with its last state.
+/// - A job that does not stop [in time](Worker::with_stop_patience) is aborted. The next owner gets its last state.
+///
+/// Faults are reported as [`ClusterEvent::Worker`](crate::ClusterEvent::Worker), and counted in
+/// [`WorkerHandle::job_stats`]. A member may have several workers with different names.
 ///
 /// ```
 /// use alloy_cluster::{ClusterConfig, Departure, Key, KeyState, LinkListen, Node, StopSignal, Worker, bind};
@@ -63,33 +85,33 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(200);
 /// # Ok(())
 /// # }
 /// ```
-pub struct Worker {
-    cluster: Cluster,
-    name: String,
-    shared: Arc<Shared>,
+pub struct Worker<T = Key> {
+    handle: WorkerHandle<T>,
+    settings: Settings,
+}
+
+/// The part of a worker that does not depend on the type of its items.
+struct Settings {
     incoming: Option<mpsc::Receiver<Incoming>>,
+    store: Option<Store>,
     patience: Duration,
+    stop_patience: Duration,
 }
 
-/// Changes and watches a [`Worker`] while it runs. It is cheap to clone.
-#[derive(Clone)]
-pub struct WorkerHandle {
-    shared: Arc<Shared>,
-}
-
-/// The way in which a [`Worker`] has left its cluster.
+/// The way in which a [`Worker`] has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Departure {
     /// The other members have all keys, with their states.
     HandedOver,
-    /// No other member was there. The states ended with this process, unless the functions have saved
-    /// them elsewhere.
+    /// No other member was there, and all jobs have returned. The states are in the worker's
+    /// [store](Worker::with_store); without one they have ended.
     Alone,
-    /// The others had not taken all keys when the time was over. They continue with copies.
+    /// Jobs had to be aborted, or the others had not taken all keys when the time was over. The keys continue with their
+    /// last saved states, or with copies.
     #[non_exhaustive]
     Unfinished {
-        /// The number of keys that were left.
+        /// The number of these keys.
         keys: usize,
     },
 }
@@ -98,211 +120,177 @@ impl Worker {
     /// Creates a worker for these keys. The name must be the same on all members; it is the channel
     /// of the worker's messages.
     pub fn new(cluster: Cluster, name: &str, keys: impl IntoIterator<Item = Key>) -> Worker {
-        let mut handover =
-            Handover::new(cluster.me().clone(), HandoverOptions::default(), Arc::new(Rendezvous));
-        handover.set_keys(Instant::now(), keys);
-        Worker::with_handover(cluster, name, handover)
+        let handover = default_handover(&cluster);
+        let worker = Worker::with_handover(cluster, name, handover);
+        worker.handle.set_keys(keys);
+        worker
     }
 
     /// Creates a worker with a handover that has its own options, sharder, keys or states.
     pub fn with_handover(cluster: Cluster, name: &str, handover: Handover) -> Worker {
-        Worker {
-            shared: Arc::new(Shared::new(handover, cluster.clone())),
-            cluster,
-            name: name.to_owned(),
-            incoming: None,
-            patience: Duration::from_secs(10),
-        }
+        Worker::assemble(Shared::new(name, cluster, handover), Items::keys())
+    }
+}
+
+impl<T: Clone + Send + 'static> Worker<T> {
+    /// Creates a worker whose jobs get your own items, such as URLs. Each item comes with its key, which must be the
+    /// same on all members: see [`StableKey`](crate::StableKey). Of several items with one key, the last one counts.
+    pub fn with_items(cluster: Cluster, name: &str, items: impl IntoIterator<Item = (Key, T)>) -> Worker<T> {
+        let handover = default_handover(&cluster);
+        Worker::with_handover_and_items(cluster, name, handover, items)
     }
 
-    /// Sets the queue of messages. Default: [`Cluster::incoming`]. A program with several workers, or
-    /// with messages of its own, takes that queue itself and passes each worker the messages whose
-    /// channel has the worker's name.
+    /// Does the same as [`with_items`](Worker::with_items), with a handover that has its own options, sharder or states.
+    pub fn with_handover_and_items(
+        cluster: Cluster,
+        name: &str,
+        mut handover: Handover,
+        items: impl IntoIterator<Item = (Key, T)>,
+    ) -> Worker<T> {
+        let items: BTreeMap<Key, T> = items.into_iter().collect();
+        handover.set_keys(Instant::now(), items.keys().copied());
+        Worker::assemble(Shared::new(name, cluster, handover), Items::Table(items))
+    }
+
+    fn assemble(shared: Shared, items: Items<T>) -> Worker<T> {
+        let (patience, stop_patience) = (Duration::from_secs(10), PATIENCE_MAX);
+        let settings = Settings { incoming: None, store: None, patience, stop_patience };
+        Worker { handle: WorkerHandle::new(shared, items), settings }
+    }
+
+    /// Keeps the states in a store, such as a [`StateFolder`](crate::StateFolder), so that they survive a restart of all
+    /// members. Give the workers of all members one.
+    ///
+    /// Three members save each state, every 250 ms and when they end. After a restart of all, the keys wait at most a
+    /// minute until the earlier members are back, and start with the newest state that any of them has. While the store
+    /// fails, the jobs continue.
     #[must_use]
-    pub fn with_incoming(mut self, incoming: mpsc::Receiver<Incoming>) -> Worker {
-        self.incoming = Some(incoming);
+    pub fn with_store(mut self, store: impl StateStore) -> Self {
+        self.settings.store = Some(Arc::new(Mutex::new(store)));
         self
     }
 
-    /// Sets the longest time in which the others may take over the keys when this node leaves.
-    /// Default 10 s.
+    /// Sets the queue of messages. By default the workers of a member share [`Cluster::incoming`]. A program with messages
+    /// of its own takes that queue itself, and passes each worker the messages whose channel has the worker's name.
     #[must_use]
-    pub fn with_patience(mut self, patience: Duration) -> Worker {
-        self.patience = patience;
+    pub fn with_incoming(mut self, incoming: mpsc::Receiver<Incoming>) -> Self {
+        self.settings.incoming = Some(incoming);
+        self
+    }
+
+    /// Sets the longest time for the worker's departure. Jobs that still run then are aborted. Default 10 s.
+    ///
+    /// A job is told to stop when its key is claimed, or after half of this time. If there is no other member, all jobs
+    /// are told at once and get the whole time.
+    #[must_use]
+    pub fn with_patience(mut self, patience: Duration) -> Self {
+        self.settings.patience = patience.min(PATIENCE_MAX);
+        self
+    }
+
+    /// Sets the time after which a job is aborted if it was told to stop because its key moves, is removed or starts again.
+    /// The default and the maximum is nine tenths of [`claim_patience`](HandoverOptions::claim_patience), which is 27 s.
+    #[must_use]
+    pub fn with_stop_patience(mut self, patience: Duration) -> Self {
+        self.settings.stop_patience = patience;
         self
     }
 
     /// Returns a handle that changes the keys and reads the counters while the worker runs.
-    pub fn handle(&self) -> WorkerHandle {
-        WorkerHandle { shared: self.shared.clone() }
+    pub fn handle(&self) -> WorkerHandle<T> {
+        self.handle.clone()
     }
 
-    /// Makes this node active and runs `work` for each key that it owns, until `until` is ready. Then
-    /// hands the keys over and leaves the cluster. The [`Driver`](crate::Driver) has to run
-    /// meanwhile.
+    /// Makes this node active and runs `work` for each key that it owns, until `until` is ready. Then hands the keys over.
+    /// The last worker of a member also leaves the cluster. The [`Driver`](crate::Driver) has to run meanwhile.
     ///
-    /// The functions run as tasks of this future: dropping it stops them at once, like a crash.
+    /// The jobs run as tasks of this future: dropping it stops them at once, like a crash, and other members take the keys.
     ///
     /// # Errors
-    /// [`Error::IncomingTaken`] and [`Error::Length`], before anything has started.
+    /// - [`Error::IncomingTaken`], [`Error::WorkerExists`] and [`Error::Length`], before anything has started.
+    /// - [`Error::NameTaken`] if a newer process has taken this node's name.
+    /// - [`Error::Store`] if the store cannot be read, or if the last save fails and the keys were not handed over.
     pub async fn run<F, W>(self, work: F, until: impl Future) -> Result<Departure, Error>
     where
-        F: Fn(Key, KeyState, StopSignal) -> W + Send + Sync + 'static,
+        F: Fn(T, KeyState, StopSignal) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
-        if !(1..=255).contains(&self.name.len()) {
-            return Err(Error::Length { field: "a worker's name", bytes: self.name.len(), min: 1, max: 255 });
-        }
-        let incoming = self.incoming.or_else(|| self.cluster.incoming()).ok_or(Error::IncomingTaken)?;
-        let cluster = self.cluster;
-        let mut session = Session {
-            view: cluster.view(),
-            jobs: Jobs::new(work, self.shared.clone()),
-            cluster: cluster.clone(),
-            name: self.name,
-            shared: self.shared,
-            incoming,
-        };
-        session.follow(cluster.view());
-        session.carry_out();
-        {
-            let (mut until, mut activation) = (pin!(until), pin!(cluster.set_phase(Phase::Active)));
-            let mut is_active = false;
-            loop {
-                tokio::select! {
-                    _ = &mut until => break,
-                    () = &mut activation, if !is_active => is_active = true,
-                    () = session.turn() => {}
-                }
-            }
-        }
-        Ok(session.depart(self.patience).await)
+        let Worker { handle, settings } = self;
+        let shared = handle.shared.clone();
+        let work: Arc<Work> = Arc::new(move |state, stop| match handle.item(state.key()) {
+            Some(item) => Box::pin(work(item, state, stop)),
+            // The item has just been removed, so the handover stops its key.
+            None => Box::pin(async {}),
+        });
+        // The future is boxed, so that it does not enlarge those of the caller.
+        Box::pin(run(shared, settings, work, until)).await
     }
 }
 
-impl WorkerHandle {
-    /// Replaces the keys. Functions of removed keys are told to stop, and the states of these keys are
-    /// kept for a while.
-    pub fn set_keys(&self, keys: impl IntoIterator<Item = Key>) {
-        self.shared.change(|handover, now| handover.set_keys(now, keys));
-    }
-
-    /// Reports that this node cannot work on any key; see [`Handover::report_failure`].
-    pub fn report_failure(&self) {
-        self.shared.change(Handover::report_failure);
-    }
-
-    /// Reports that this node could work again; see [`Handover::report_success`].
-    pub fn report_success(&self) {
-        self.shared.change(Handover::report_success);
-    }
-
-    /// Returns the newest state of a key with its version, to save it for [`Handover::restore`].
-    pub fn state(&self, key: Key) -> Option<(Version, Bytes)> {
-        self.shared.look(|handover| handover.state(key))
-    }
-
-    /// Returns the keys whose owners do not know them or cannot work; see [`Handover::key_problems`].
-    pub fn key_problems(&self) -> Vec<KeyProblem> {
-        self.shared.look(Handover::key_problems)
-    }
-
-    /// Returns the counters of the worker's handover.
-    pub fn stats(&self) -> HandoverStats {
-        self.shared.look(|handover| handover.stats(Instant::now()))
-    }
+fn default_handover(cluster: &Cluster) -> Handover {
+    Handover::new(cluster.me().clone(), HandoverOptions::default(), Arc::new(Rendezvous))
 }
 
-/// A running worker.
-struct Session<F> {
-    cluster: Cluster,
-    name: String,
+/// Runs the session of a worker beside the driver and the saver, and leaves the cluster if no other worker stays.
+async fn run(
     shared: Arc<Shared>,
-    incoming: mpsc::Receiver<Incoming>,
-    view: Arc<View>,
-    jobs: Jobs<F>,
+    settings: Settings,
+    work: Arc<Work>,
+    until: impl Future,
+) -> Result<Departure, Error> {
+    let Settings { incoming, store, patience, stop_patience } = settings;
+    if !(1..=255).contains(&shared.name.len()) {
+        return Err(Error::Length { field: "a worker's name", bytes: shared.name.len(), min: 1, max: 255 });
+    }
+    if store.is_some() {
+        shared.change(|handover, now| handover.expect_saved_states(now, &Hint::default()));
+    }
+    let store_error = |source| Error::Store { worker: shared.name.clone(), source };
+    let mut registration = Registration::new(shared.clone(), incoming)?;
+    let working = async {
+        let saver = match store {
+            Some(store) => Some(Saver::load(&shared, store).await?),
+            None => None,
+        };
+        let jobs = Jobs::new(work, shared.clone(), stop_patience.min(stop_patience_max(&shared)));
+        let session = Session::new(&shared, &registration, jobs).run(until, patience);
+        io::Result::Ok(save_during(saver, session).await)
+    };
+    let (departure, saved) = tokio::select! {
+        result = working => result.map_err(store_error)?,
+        never = registration.drive() => match never {},
+    };
+    if registration.end() {
+        shared.cluster.leave().await;
+    }
+    if let Some(other) = shared.cluster.namesake() {
+        return Err(Error::NameTaken { other: other.clone() });
+    }
+    match saved {
+        Err(source) if departure != Departure::HandedOver => Err(store_error(source)),
+        _ => Ok(departure),
+    }
 }
 
-impl<F, W> Session<F>
-where
-    F: Fn(Key, KeyState, StopSignal) -> W + Send + Sync + 'static,
-    W: Future<Output = ()> + Send + 'static,
-{
-    /// Waits for the next thing to happen, and handles it. Cancelling it loses nothing: it waits only
-    /// before it takes something.
-    async fn turn(&mut self) {
-        let due = self.shared.look(Handover::poll_deadline).unwrap_or_else(|| Instant::now() + IDLE);
-        tokio::select! {
-            view = self.cluster.changed(self.view.epoch()) => self.follow(view),
-            Some(message) = self.incoming.recv() => {
-                if message.channel == self.name {
-                    self.shared.look_at(|handover, now| {
-                        handover.handle_message(now, &message.from, &message.payload);
-                    });
-                }
-            }
-            Some(ended) = self.jobs.next_ended() => self.jobs.handle_ended(ended),
-            () = self.shared.changed() => {}
-            () = sleep_until(due.into()) => {
-                self.shared.look_at(|handover, now| handover.handle_timeout(now));
-            }
-        }
-        self.carry_out();
-    }
+/// Returns the longest time that a job may take to stop. The next owner starts after `claim_patience` in any case; the
+/// last tenth of that is for the abort and the message.
+fn stop_patience_max(shared: &Shared) -> Duration {
+    shared.with_handover(|handover| handover.claim_patience()) / 10 * 9
+}
 
-    fn follow(&mut self, view: Arc<View>) {
-        self.view = view;
-        self.shared.look_at(|handover, now| handover.set_view(now, self.view.clone()));
-    }
-
-    /// Does what the handover asks for.
-    fn carry_out(&mut self) {
-        while let Some(event) = self.shared.look_at(|handover, _| handover.poll_event()) {
-            match event {
-                Event::Start { key, state, origin } => self.jobs.start(key, state, origin),
-                Event::Stop { key } => self.jobs.stop(key),
-            }
-        }
-        while let Some((to, message)) = self.shared.look_at(|handover, _| handover.poll_message()) {
-            self.cluster.send(&to, &self.name, message);
-        }
-    }
-
-    /// Hands the keys over, as long as there is somebody to take them, and leaves.
-    async fn depart(mut self, patience: Duration) -> Departure {
-        self.cluster.set_phase(Phase::Leaving).await;
-        self.follow(self.cluster.view());
-        self.carry_out();
-        let deadline = Instant::now() + patience;
-        while !self.is_drained() && self.has_heirs() && Instant::now() < deadline {
-            let _turned_or_late = timeout_at(deadline.into(), self.turn()).await;
-        }
-        let departure = match (self.is_drained(), self.has_heirs()) {
-            (true, true) => Departure::HandedOver,
-            (_, false) => Departure::Alone,
-            (false, true) => Departure::Unfinished { keys: self.shared.look(Handover::acting) },
-        };
-        self.jobs.stop_all();
-        let stopped = async {
-            while !self.jobs.is_empty() {
-                self.turn().await;
-            }
-        };
-        let _stopped_or_late = timeout(STOP_PATIENCE, stopped).await;
-        if departure != Departure::Alone {
-            sleep(FLUSH_PAUSE).await;
-        }
-        self.cluster.leave().await;
-        departure
-    }
-
-    fn is_drained(&self) -> bool {
-        self.shared.look(Handover::is_drained)
-    }
-
-    /// Returns true if another member works, or is about to.
-    fn has_heirs(&self) -> bool {
-        let me = self.cluster.me();
-        self.view.members().iter().any(|member| member.node.name != *me && member.phase != Phase::Leaving)
-    }
+/// Saves the states while a session runs, and once more after it. Returns the results of the session and of that save.
+async fn save_during(
+    saver: Option<Saver<'_>>,
+    session: impl Future<Output = Departure>,
+) -> (Departure, io::Result<()>) {
+    let Some(saver) = saver else { return (session.await, Ok(())) };
+    let end = Notify::new();
+    let mut saving = pin!(saver.run(&end));
+    let departure = tokio::select! {
+        departure = session => departure,
+        _ = &mut saving => unreachable!("the saver runs until it is notified"),
+    };
+    end.notify_one();
+    let saved = timeout(LAST_SAVE_MAX, saving).await;
+    (departure, saved.unwrap_or_else(|elapsed| Err(elapsed.into())))
 }

@@ -1,10 +1,12 @@
-//! Every implementation of `Membership` and `Transport` in this crate fulfils its contract.
+//! Every implementation of `Membership`, `Transport` and `StateStore` in this crate fulfils its contract.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use alloy_cluster::testing::{check_membership, check_transport};
-use alloy_cluster::{ClusterConfig, LinkListen, Member, Membership, Node, Phase, Solo, Udp, bind};
+use alloy_cluster::testing::{check_membership, check_state_store, check_transport};
+use alloy_cluster::{
+    ClusterConfig, LinkListen, Member, Membership, Node, Phase, Solo, StateFolder, Udp, bind,
+};
 
 fn any_port() -> SocketAddr {
     ([127, 0, 0, 1], 0).into()
@@ -44,6 +46,12 @@ async fn udp_keeps_the_contract() {
         alloy_cluster::Transport::local_address(&gone)
     };
     check_transport(&one, &other, nowhere).await;
+}
+
+#[test]
+fn a_state_folder_keeps_the_contract() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    check_state_store(|| StateFolder::open(folder.path().join("new")).expect("it opens"));
 }
 
 #[tokio::test]

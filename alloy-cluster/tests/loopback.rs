@@ -14,6 +14,16 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+#[path = "loopback/jobs.rs"]
+mod jobs;
+#[path = "loopback/members.rs"]
+mod members;
+#[path = "loopback/reports.rs"]
+mod reports;
+#[path = "loopback/several_workers.rs"]
+mod several_workers;
+#[path = "loopback/stores.rs"]
+mod stores;
 #[path = "loopback/worker.rs"]
 mod worker;
 
@@ -417,4 +427,21 @@ async fn a_text_that_nobody_can_be_found_by_is_refused() {
         let error = bind(config, any_port(), LinkListen::Own).await.err().expect("it is refused");
         assert_eq!(error.to_string(), expected);
     }
+}
+
+#[tokio::test]
+async fn a_node_that_has_lost_its_name_does_not_report_blocked_packets() {
+    let (a, _) = start("a", Vec::new()).await;
+    let join = vec![a.node().address.to_string()];
+    let (old, _) = start("b", join.clone()).await;
+    members::wait_until("the first b has joined", || old.view().members().len() == 2).await;
+    // The incarnation is the time in milliseconds.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    let _new = start("b", join).await;
+    let mut events = old.events().expect("nobody has taken them");
+    let name_taken = async { while !matches!(events.recv().await, Some(ClusterEvent::NameTaken(_))) {} };
+    timeout(PATIENCE, name_taken).await.expect("the first b withdraws");
+    // It would check its connections many times in this second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(old.problems(), []);
 }

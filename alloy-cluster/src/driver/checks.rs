@@ -81,6 +81,12 @@ impl Checks {
         }
     }
 
+    /// Ends the running checks, and forgets the faults that were found.
+    pub(super) fn end(&mut self) {
+        self.running.abort_all();
+        self.findings = Findings::default();
+    }
+
     fn clock_ms(&self) -> u64 {
         (UNIX_EPOCH.elapsed().unwrap_or_default() + self.clock_ahead).as_millis() as u64
     }

@@ -8,10 +8,13 @@
 //!    +<----------------------+<-------------------------------------------------------+
 //! ```
 //! The members tell each other every change. So a fault that they all share leaves them all failing, and moves nothing.
+//!
+//! A member that ends its work on the group but stays in the cluster is `Retired`, from any of these states and for good.
 
 use std::time::{Duration, Instant};
 
 use super::machine::Handover;
+use crate::Phase;
 
 /// Time for which failures have to last before the keys move. Members that share the fault report it in this time.
 const FAILING_MAX: Duration = Duration::from_secs(3);
@@ -28,6 +31,14 @@ pub(super) enum Ability {
     Able = 0,
     Failing = 1,
     Unable = 2,
+    Retired = 3,
+}
+
+impl Ability {
+    /// Returns the ability if it makes the rank skip the member.
+    pub(super) fn as_obstacle(self) -> Option<Ability> {
+        matches!(self, Ability::Unable | Ability::Retired).then_some(self)
+    }
 }
 
 /// The failures of this node.
@@ -59,7 +70,7 @@ impl Handover {
                     if is_relapse { (failures.recovery * 2).min(RECOVERY_MAX) } else { RECOVERY_MIN };
                 self.set_ability(now, Ability::Unable);
             }
-            Ability::Failing | Ability::Unable => {}
+            Ability::Failing | Ability::Unable | Ability::Retired => {}
         }
     }
 
@@ -68,7 +79,7 @@ impl Handover {
     pub fn report_success(&mut self, now: Instant) {
         let failures = &mut self.failures;
         let needed = match failures.ability {
-            Ability::Able => return,
+            Ability::Able | Ability::Retired => return,
             Ability::Failing => RECOVERY_MIN,
             Ability::Unable => failures.recovery,
         };
@@ -86,12 +97,38 @@ impl Handover {
         self.failures.ability != Ability::Able
     }
 
+    /// Hands all keys over like a leaving node, while this node stays active for its other groups. The handover has to
+    /// be driven as long as the node is a member, because it tells the others to skip this node.
+    pub fn retire(&mut self, now: Instant) {
+        if !self.is_retired() {
+            self.restart.is_loading = false;
+            self.set_ability(now, Ability::Retired);
+        }
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.failures.ability == Ability::Retired
+    }
+
+    /// Returns true if another member works on the keys of this group, or is about to, and would take those of this node.
+    pub(crate) fn has_heirs(&self) -> bool {
+        if self.is_retired() && !self.eligibility.is_enabled {
+            // Older members do not skip this node. They take its keys when it leaves.
+            return false;
+        }
+        self.view.members().iter().any(|member| {
+            let peer = self.key_sets.peers.get(&member.node.name);
+            let is_retired = peer.is_some_and(|peer| peer.ability == Ability::Retired);
+            member.node.name != self.me && member.phase != Phase::Leaving && !is_retired
+        })
+    }
+
     fn set_ability(&mut self, now: Instant, ability: Ability) {
         let before = std::mem::replace(&mut self.failures.ability, ability);
         for name in self.others() {
             self.ask_for_summary(&name);
         }
-        if before == Ability::Unable || ability == Ability::Unable {
+        if before.as_obstacle() != ability.as_obstacle() {
             self.place_all(now);
         }
     }

@@ -49,7 +49,7 @@ impl Handover {
     pub(super) fn place(&mut self, now: Instant, key: Key) {
         let (owner, successor) = self.placed(key);
         let phase = self.phase();
-        let is_last = owner.is_none() && self.is_last();
+        let is_last = (owner.is_none() || self.is_retired()) && self.is_last();
         let is_on_hold = self.is_on_hold();
         let is_deleted = self.eligibility.deleted.contains(&key);
         let me = self.me.clone();
@@ -261,6 +261,14 @@ impl Handover {
         self.events.push_back(Event::Start { key, state, origin });
         self.replicas.forget_key(key);
         self.mark_changed(now, key);
+    }
+
+    /// Stops a key on which this node acts. It starts again with its last state if this node still owns it.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn restart_key(&mut self, now: Instant, key: Key) {
+        if self.entries.get(&key).is_some_and(|entry| matches!(entry.role, Role::Acting)) {
+            self.stop(now, key, None);
+        }
     }
 
     fn stop(&mut self, now: Instant, key: Key, claimant: Option<NodeName>) {

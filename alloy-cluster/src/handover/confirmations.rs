@@ -30,6 +30,11 @@ impl Unconfirmed {
         self.by_key.is_empty()
     }
 
+    #[cfg(feature = "tokio")]
+    pub(super) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
     pub(super) fn remove(&mut self, key: Key) {
         self.by_key.remove(&key);
     }

@@ -24,7 +24,7 @@ const UNDECIDED_MAX: Duration = Duration::from_secs(600);
 
 pub(super) struct Eligibility {
     /// True if all members that own keys skip members in the same way.
-    is_enabled: bool,
+    pub(super) is_enabled: bool,
     skew: Duration,
     /// The keys that most members have dropped. This node does not stand in for them.
     pub(super) deleted: BTreeSet<Key>,
@@ -51,6 +51,7 @@ pub(super) struct Missing {
 enum Obstacle {
     Unable,
     UnknownKey,
+    Retired,
 }
 
 impl Handover {
@@ -75,7 +76,7 @@ impl Handover {
                 _ if is_unowned => KeyProblemKind::NoOwner,
                 _ if !entry.acts() => continue,
                 Obstacle::UnknownKey => KeyProblemKind::UnknownToOwner,
-                Obstacle::Unable => KeyProblemKind::OwnerCannotWork,
+                Obstacle::Unable | Obstacle::Retired => KeyProblemKind::OwnerCannotWork,
             };
             problems.push(KeyProblem { key: *key, owner, kind });
         }
@@ -111,8 +112,8 @@ impl Handover {
     /// Returns true if some member may be skipped for some key.
     pub(super) fn has_obstacles(&self) -> bool {
         let mut peers = self.key_sets.peers.values();
-        self.failures.ability == Ability::Unable
-            || peers.any(|peer| peer.ability == Ability::Unable || !peer.missing.is_empty())
+        self.failures.ability.as_obstacle().is_some()
+            || peers.any(|peer| peer.ability.as_obstacle().is_some() || !peer.missing.is_empty())
     }
 
     /// Returns true if another member could take over keys of this node.
@@ -197,6 +198,7 @@ impl Handover {
             return None;
         }
         let ability = match self.key_sets.peers.get(name) {
+            Some(peer) if peer.ability == Ability::Retired => peer.ability,
             Some(peer) if peer.missing.get(&key).is_some_and(|missing| missing.is_overdue) => {
                 return Some(Obstacle::UnknownKey);
             }
@@ -204,6 +206,10 @@ impl Handover {
             None if *name == self.me => self.failures.ability,
             None => Ability::Able,
         };
-        (ability == Ability::Unable).then_some(Obstacle::Unable)
+        match ability {
+            Ability::Able | Ability::Failing => None,
+            Ability::Unable => Some(Obstacle::Unable),
+            Ability::Retired => Some(Obstacle::Retired),
+        }
     }
 }

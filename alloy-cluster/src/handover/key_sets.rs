@@ -161,7 +161,7 @@ impl Handover {
             None if summary.is_question => {}
             None => self.outbox.first(from, Message::Buckets { digest: mine, sums: self.bucket_sums() }),
         }
-        if (before == Ability::Unable) != (summary.ability == Ability::Unable) {
+        if before.as_obstacle() != summary.ability.as_obstacle() {
             self.place_all(now);
         }
     }

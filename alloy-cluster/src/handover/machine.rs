@@ -405,12 +405,30 @@ impl Handover {
 
     /// Returns true if this node leaves and no other member owns keys or will own some.
     pub(super) fn is_last(&self) -> bool {
-        let mut others = self.view.members().iter().filter(|member| member.node.name != self.me);
-        self.phase() == Phase::Leaving && others.all(|member| member.phase == Phase::Leaving)
+        self.phase() == Phase::Leaving && !self.has_heirs()
     }
 
-    /// Returns the phase of this node in its own view.
-    pub(super) fn phase(&self) -> Phase {
+    /// Returns the number of keys that a leaving node has not handed over yet.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn keys_left(&self) -> usize {
+        self.stats.acting + self.stats.stopping + self.unconfirmed.len()
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) fn view_epoch(&self) -> u64 {
+        self.view.epoch()
+    }
+
+    #[cfg(feature = "tokio")]
+    pub(crate) fn claim_patience(&self) -> Duration {
+        self.options.claim_patience
+    }
+
+    /// Returns the phase of this node in its own view. A retired handover counts as leaving.
+    pub(crate) fn phase(&self) -> Phase {
+        if self.is_retired() {
+            return Phase::Leaving;
+        }
         self.view.member(&self.me).map_or(Phase::Joining, |member| member.phase)
     }
 

@@ -86,7 +86,14 @@ impl Handover {
     pub fn expect_saved_states(&mut self, now: Instant, before: &Hint) {
         let unsaved = Some(BTreeSet::new());
         self.restart = Restart { is_loading: true, is_new: true, unsaved, ..Restart::default() };
-        self.expect(now, before.members().iter().map(|(name, _)| name.clone()));
+        self.expect_members(now, before);
+    }
+
+    /// Adds members from before the restart, for a caller that reads them together with its states.
+    pub(crate) fn expect_members(&mut self, now: Instant, before: &Hint) {
+        if self.restart.is_new {
+            self.expect(now, before.members().iter().map(|(name, _)| name.clone()));
+        }
     }
 
     /// Passes all states from this node's disk, whoever owns their keys, as [`state`](Handover::state) returned them.

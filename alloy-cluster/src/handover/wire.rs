@@ -248,6 +248,7 @@ fn take_summary(mut bytes: &[u8]) -> Result<Summary, CodecError> {
         0 => Ability::Able,
         1 => Ability::Failing,
         2 => Ability::Unable,
+        3 => Ability::Retired,
         _ => return Err(CodecError::Malformed),
     };
     Ok(Summary { is_question, ability, digest: take_u64(&mut bytes)? })

@@ -5,9 +5,37 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::{Key, Member, Membership, Node, Phase, Rank, Sharder, Transport, View};
+use crate::{
+    Hint, Key, Member, Membership, Node, Phase, Rank, STATE_BYTES_MAX, SavedState, Sharder, StateStore,
+    Transport, Version, View,
+};
 
 const KEYS: Key = 2_000;
+
+/// Tests a [`StateStore`]. `open` opens the same store each time, as after a restart. At first the store is empty.
+pub fn check_state_store<S: StateStore>(mut open: impl FnMut() -> S) {
+    let state = |key, term, bytes| (key, Version { term, sequence: 7 }, vec![term as u8; bytes].into());
+    let mut reopen = |members: &Hint, states: &[SavedState], line: &str| {
+        let mut store = open();
+        let (loaded_members, mut loaded) = store.load().expect("the store can be read");
+        loaded.sort();
+        assert!(loaded == states, "{line}: the states");
+        assert_eq!(loaded_members, *members, "{line}: the members");
+        store
+    };
+    let (nobody, members) = (Hint::default(), Hint::of(&view_of(3, 0, |_| true), &"me".into()));
+    let first = [state(0, 5, 0), state(1, 5, 1), state(Key::MAX, 5, STATE_BYTES_MAX)];
+    let second = [state(0, 5, 0), state(1, 2, 9), state(2, 1, 1), state(Key::MAX, 5, STATE_BYTES_MAX)];
+
+    reopen(&nobody, &[], "line 1").save(&first, &[]).expect("it saves");
+    let mut store = reopen(&nobody, &first, "line 2, new keys");
+    store.save(&[state(1, 6, 3)], &[]).expect("it saves");
+    store.save(&second[1..3], &[]).expect("it saves");
+    drop(store);
+    reopen(&nobody, &second, "line 2, changed keys").save(&[], &[Key::MAX, 99]).expect("it removes");
+    reopen(&nobody, &second[..3], "line 2, removed keys").save_members(&members).expect("it saves");
+    reopen(&members, &second[..3], "line 3");
+}
 
 /// Tests a [`Sharder`]. The test calls it some ten thousand times.
 pub fn check_sharder(sharder: &dyn Sharder) {

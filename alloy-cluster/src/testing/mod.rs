@@ -24,7 +24,7 @@ mod worker;
 #[cfg(feature = "tokio")]
 pub use bytes::decode_link;
 pub use bytes::{envelope, fuzzed_node};
-pub use conformance::{check_membership, check_sharder, check_transport};
+pub use conformance::{check_membership, check_sharder, check_state_store, check_transport};
 pub use network::Network;
 pub use options::NetworkOptions;
 pub use worker::Started;

@@ -1,239 +1,234 @@
-//! The running functions of a [`Worker`](super::Worker), by key, and what each of them is given.
+//! The jobs of a [`Worker`](super::Worker), by key: their tasks, their deadlines, and their restarts after a panic.
+//!
+//! ```text
+//!            stop              the deadline           the task ends, or a second has passed
+//!   running ------> stopping ---------------> aborted --------------------------------------> handle_stopped
+//!                      +------------------- the function returns ---------------------------->
+//! ```
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::{BTreeSet, HashMap};
+use std::pin::Pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tokio::sync::{Notify, watch};
-use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
-use crate::{Cluster, Error, Handover, Key, Origin, STATE_BYTES_MAX};
+use super::key_state::{KeyState, StopSignal};
+use super::shared::{Shared, lock};
+use crate::{Group, Key, Origin, WorkerReportKind};
 
-/// Time before a function that panicked is started again.
+/// Time before a job that panicked is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// The shortest time between two reports of panics of one key.
+const PANIC_REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// Time that the task of an aborted job gets to end. It ends at its next `await`, unless it blocks its thread.
+const ABORT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The handover, shared by the worker and the states of its keys.
-pub(super) struct Shared {
-    handover: Mutex<Handover>,
-    cluster: Cluster,
-    /// Notified when somebody other than the worker has changed the handover.
-    changed: Notify,
-}
+/// Makes the future of a job: it looks up the item of the key, and calls the caller's function.
+pub(super) type Work = dyn Fn(KeyState, StopSignal) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
 
-impl Shared {
-    pub(super) fn new(handover: Handover, cluster: Cluster) -> Shared {
-        Shared { handover: Mutex::new(handover), cluster, changed: Notify::new() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Handover> {
-        self.handover.lock().expect("no code panics while holding it")
-    }
-
-    pub(super) fn look<T>(&self, look: impl FnOnce(&Handover) -> T) -> T {
-        look(&self.lock())
-    }
-
-    /// Changes the handover for the worker, which looks after the consequences itself.
-    pub(super) fn look_at<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T {
-        change(&mut self.lock(), Instant::now())
-    }
-
-    /// Changes the handover, and tells the worker.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T {
-        let result = self.look_at(change);
-        self.changed.notify_one();
-        result
-    }
-
-    pub(super) async fn changed(&self) {
-        self.changed.notified().await;
-    }
-}
-
-/// The state of a key: small bytes that move with it from owner to owner.
-///
-/// A copy is kept on another member. It is at most as old as
-/// [`replicate_interval`](crate::HandoverOptions::replicate_interval) if this node dies; an owner that
-/// stops in order hands over exactly the last state.
-pub struct KeyState {
-    key: Key,
-    bytes: Option<Bytes>,
-    origin: Origin,
-    shared: Arc<Shared>,
-    signal: StopSignal,
-}
-
-impl KeyState {
-    /// Returns the state with which the function was started: the last one that any owner has saved,
-    /// or `None` if there is none.
-    pub fn bytes(&self) -> Option<&Bytes> {
-        self.bytes.as_ref()
-    }
-
-    /// Returns where the state comes from, and so how exact it is.
-    pub fn origin(&self) -> &Origin {
-        &self.origin
-    }
-
-    /// Returns false if another member may have taken over the key, because this node was stalled or cut off. Check it
-    /// before each effect that must not happen twice. The function is then told to stop, and is started again with the
-    /// newest state.
-    pub fn may_act(&self) -> bool {
-        let lease = self.shared.cluster.lease();
-        self.shared
-            .look(|handover| !self.signal.is_over() && handover.may_act(Instant::now(), self.key, &lease))
-    }
-
-    /// Saves a new state. It does nothing once the key has moved on.
-    ///
-    /// # Errors
-    /// [`Error::Length`] if it is longer than [`STATE_BYTES_MAX`]. The last state stays.
-    pub fn save(&self, state: impl Into<Bytes>) -> Result<(), Error> {
-        let state = state.into();
-        if state.len() > STATE_BYTES_MAX {
-            let (field, bytes) = ("the state of a key", state.len());
-            return Err(Error::Length { field, bytes, min: 0, max: STATE_BYTES_MAX });
-        }
-        self.shared.change(|handover, now| {
-            // Looked at while the handover is locked, as the worker ends functions.
-            if !self.signal.is_over() {
-                handover.update_state(now, self.key, state);
-            }
-        });
-        Ok(())
-    }
-}
-
-/// Tells a function to stop. It is cheap to clone.
-#[derive(Debug, Clone)]
-pub struct StopSignal {
-    receiver: watch::Receiver<bool>,
-}
-
-impl StopSignal {
-    /// Waits until the function has to stop.
-    pub async fn requested(&self) {
-        let mut receiver = self.receiver.clone();
-        // An error means that the worker is gone.
-        let _requested_or_gone = receiver.wait_for(|is_requested| *is_requested).await.is_ok();
-    }
-
-    /// Waits for `pause`, but no longer than until the function has to stop. Returns true if it has
-    /// to.
-    pub async fn is_requested_within(&self, pause: Duration) -> bool {
-        timeout(pause, self.requested()).await.is_ok()
-    }
-
-    /// Returns true if the function has to stop.
-    pub fn is_requested(&self) -> bool {
-        *self.receiver.borrow() || self.is_over()
-    }
-
-    /// Returns true once the key has moved on.
-    fn is_over(&self) -> bool {
-        self.receiver.has_changed().is_err()
-    }
-}
-
-/// The function of one key.
+/// The job of one key.
 struct Job {
     stop: watch::Sender<bool>,
-    /// True until the function has returned.
-    is_running: bool,
-    /// True if the handover waits for the function.
+    /// `None` once the function has returned.
+    task: Option<AbortHandle>,
+    /// True if the handover waits for the job.
     is_awaited: bool,
+    is_aborted: bool,
+    deadline: Option<Instant>,
+    panic_reported_at: Option<Instant>,
 }
 
-/// The functions of all keys of this node.
-pub(super) struct Jobs<F> {
-    work: Arc<F>,
+/// The jobs of all keys of this node.
+pub(super) struct Jobs {
+    work: Arc<Work>,
     shared: Arc<Shared>,
+    /// The time that a job gets to return after the handover has stopped its key.
+    patience: Duration,
     jobs: HashMap<Key, Job>,
     tasks: JoinSet<()>,
+    /// The keys of the running tasks.
     keys: HashMap<Id, Key>,
+    deadlines: BTreeSet<(Instant, Key)>,
+    /// True once all jobs were told to stop. No job starts after that.
+    is_ending: bool,
 }
 
-impl<F, W> Jobs<F>
-where
-    F: Fn(Key, KeyState, StopSignal) -> W + Send + Sync + 'static,
-    W: Future<Output = ()> + Send + 'static,
-{
-    pub(super) fn new(work: F, shared: Arc<Shared>) -> Jobs<F> {
-        let (jobs, keys) = (HashMap::new(), HashMap::new());
-        Jobs { work: Arc::new(work), shared, jobs, tasks: JoinSet::new(), keys }
+impl Jobs {
+    pub(super) fn new(work: Arc<Work>, shared: Arc<Shared>, patience: Duration) -> Jobs {
+        Jobs {
+            work,
+            shared,
+            patience,
+            jobs: HashMap::new(),
+            tasks: JoinSet::new(),
+            keys: HashMap::new(),
+            deadlines: BTreeSet::new(),
+            is_ending: false,
+        }
     }
 
     pub(super) fn start(&mut self, key: Key, state: Option<Bytes>, origin: Origin) {
-        self.start_after(Duration::ZERO, key, state, origin);
+        if !self.is_ending {
+            let job = self.spawn(Duration::ZERO, key, state, origin);
+            self.jobs.insert(key, job);
+        }
     }
 
-    fn start_after(&mut self, pause: Duration, key: Key, bytes: Option<Bytes>, origin: Origin) {
+    /// Tells the job to stop, for the handover.
+    pub(super) fn stop(&mut self, now: Instant, key: Key) {
+        let Some(job) = self.jobs.get_mut(&key).filter(|job| job.task.is_some()) else {
+            return self.finish(key);
+        };
+        job.is_awaited = true;
+        job.stop.send_replace(true);
+        if !job.is_aborted {
+            self.set_deadline(key, Some(now + self.patience));
+        }
+    }
+
+    /// Tells all jobs to stop.
+    pub(super) fn stop_all(&mut self) {
+        if !std::mem::replace(&mut self.is_ending, true) {
+            self.jobs.values().for_each(|job| _ = job.stop.send_replace(true));
+        }
+    }
+
+    pub(super) fn abort_all(&mut self, now: Instant) {
+        self.stop_all();
+        for key in self.keys.values().copied().collect::<Vec<Key>>() {
+            self.abort(now, key);
+        }
+    }
+
+    /// Returns the number of jobs that have not returned.
+    pub(super) fn running(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub(super) fn poll_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// Aborts the jobs whose time is over, and gives up those that do not end even then.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        while let Some(&(deadline, key)) = self.deadlines.first()
+            && deadline <= now
+        {
+            let job = &self.jobs[&key];
+            if job.task.as_ref().is_some_and(AbortHandle::is_finished) {
+                // The task has ended in time, but many others are ahead of it in the queue.
+                self.handle_returned(key);
+            } else if job.is_aborted {
+                self.shared.report(WorkerReportKind::JobBlocks { key });
+                self.handle_returned(key);
+            } else {
+                self.abort(now, key);
+            }
+        }
+    }
+
+    /// Waits for a task that ends. Returns `None` at once if there is none.
+    pub(super) async fn next_ended(&mut self) -> Option<Result<(Id, ()), JoinError>> {
+        self.tasks.join_next_with_id().await
+    }
+
+    pub(super) fn handle_ended(&mut self, now: Instant, ended: Result<(Id, ()), JoinError>) {
+        let (id, panic) = match ended {
+            Ok((id, ())) => (id, None),
+            Err(error) => (error.id(), error.try_into_panic().ok()),
+        };
+        let Some(&key) = self.keys.get(&id) else { return };
+        if let Some(panic) = &panic {
+            let text = panic.downcast_ref::<&str>().copied();
+            let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+            self.note_panic(now, key, text.unwrap_or("no message"));
+        }
+        self.handle_returned(key);
+        if panic.is_some() && self.jobs.get(&key).is_some_and(|job| !*job.stop.borrow()) {
+            let state = self.shared.with_handover(|handover| handover.state(key)).map(|(_, state)| state);
+            let origin = if state.is_some() { Origin::Restored } else { Origin::Fresh };
+            let panic_reported_at = self.jobs[&key].panic_reported_at;
+            let job = Job { panic_reported_at, ..self.spawn(RESTART_PAUSE, key, state, origin) };
+            self.jobs.insert(key, job);
+        }
+    }
+
+    /// Updates the numbers of jobs in the worker's counters.
+    pub(super) fn publish(&self) {
+        let mut stats = lock(&self.shared.stats);
+        (stats.running, stats.finished) = (self.running(), self.jobs.len() - self.running());
+    }
+
+    fn spawn(&mut self, pause: Duration, key: Key, bytes: Option<Bytes>, origin: Origin) -> Job {
         let (stop, receiver) = watch::channel(false);
         let signal = StopSignal { receiver };
         let state = KeyState { key, bytes, origin, shared: self.shared.clone(), signal: signal.clone() };
         let work = self.work.clone();
         let task = self.tasks.spawn(async move {
             if pause.is_zero() || !signal.is_requested_within(pause).await {
-                work(key, state, signal).await;
+                work(state, signal).await;
             }
         });
         self.keys.insert(task.id(), key);
-        self.jobs.insert(key, Job { stop, is_running: true, is_awaited: false });
+        let task = Some(task);
+        Job { stop, task, is_awaited: false, is_aborted: false, deadline: None, panic_reported_at: None }
     }
 
-    /// Tells the function to stop, for the handover.
-    pub(super) fn stop(&mut self, key: Key) {
-        match self.jobs.get_mut(&key) {
-            Some(job) if job.is_running => {
-                job.is_awaited = true;
-                job.stop.send_replace(true);
-            }
-            _ => self.finish(key),
-        }
+    fn abort(&mut self, now: Instant, key: Key) {
+        let Some(job) = self.jobs.get_mut(&key).filter(|job| !job.is_aborted) else { return };
+        job.is_aborted = true;
+        job.task.iter().for_each(AbortHandle::abort);
+        self.set_deadline(key, Some(now + ABORT_PATIENCE));
+        lock(&self.shared.stats).aborted += 1;
+        self.shared.report(WorkerReportKind::JobAborted { key });
     }
 
-    /// Tells all functions to stop.
-    pub(super) fn stop_all(&mut self) {
-        for job in self.jobs.values() {
-            job.stop.send_replace(true);
-        }
-    }
-
-    /// Returns true if no function is running.
-    pub(super) fn is_empty(&self) -> bool {
-        self.tasks.is_empty()
-    }
-
-    /// Waits for a function that returns or panics. Returns `None` at once if none is running.
-    pub(super) async fn next_ended(&mut self) -> Option<Result<(Id, ()), JoinError>> {
-        self.tasks.join_next_with_id().await
-    }
-
-    pub(super) fn handle_ended(&mut self, ended: Result<(Id, ()), JoinError>) {
-        let (id, has_panicked) = match &ended {
-            Ok((id, ())) => (*id, false),
-            Err(error) => (error.id(), error.is_panic()),
-        };
-        let Some(key) = self.keys.remove(&id) else { return };
+    fn note_panic(&mut self, now: Instant, key: Key, message: &str) {
+        lock(&self.shared.stats).panicked += 1;
         let Some(job) = self.jobs.get_mut(&key) else { return };
-        job.is_running = false;
-        if job.is_awaited {
-            self.finish(key);
-        } else if has_panicked && !*job.stop.borrow() {
-            let state = self.shared.look(|handover| handover.state(key)).map(|(_, state)| state);
-            let origin = if state.is_some() { Origin::Restored } else { Origin::Fresh };
-            self.start_after(RESTART_PAUSE, key, state, origin);
+        if job.panic_reported_at.is_none_or(|at| now >= at + PANIC_REPORT_INTERVAL) {
+            job.panic_reported_at = Some(now);
+            self.shared.report(WorkerReportKind::JobPanicked { key, message: message.to_owned() });
         }
     }
 
-    /// Tells the handover that the function has stopped. Its last state is the one that it has saved.
+    /// Stops waiting for the task of a job.
+    fn handle_returned(&mut self, key: Key) {
+        self.set_deadline(key, None);
+        let Some(job) = self.jobs.get_mut(&key) else { return };
+        if let Some(task) = job.task.take() {
+            self.keys.remove(&task.id());
+        }
+        if job.is_awaited || job.is_aborted {
+            self.finish(key);
+        }
+    }
+
+    fn set_deadline(&mut self, key: Key, deadline: Option<Instant>) {
+        let Some(job) = self.jobs.get_mut(&key) else { return };
+        if let Some(before) = std::mem::replace(&mut job.deadline, deadline) {
+            self.deadlines.remove(&(before, key));
+        }
+        self.deadlines.extend(deadline.map(|deadline| (deadline, key)));
+    }
+
+    /// Tells the handover that the job has stopped. Its last state is the one that it has saved.
     fn finish(&mut self, key: Key) {
         let job = self.jobs.remove(&key);
-        self.shared.look_at(|handover, now| {
+        self.shared.change_quietly(|handover, now| {
+            // IMPORTANT: the job is dropped under the lock, so that it cannot save a state after this one.
             drop(job);
             handover.handle_stopped(now, key, None);
         });
+    }
+}
+
+impl Drop for Jobs {
+    fn drop(&mut self) {
+        let mut stats = lock(&self.shared.stats);
+        (stats.running, stats.finished) = (0, 0);
     }
 }

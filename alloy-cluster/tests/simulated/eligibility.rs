@@ -193,3 +193,24 @@ fn a_short_fault_and_a_fault_of_all_members_move_nothing() {
         assert_eq!(network.started().len(), since);
     }
 }
+
+#[test]
+fn a_retired_member_hands_over_exactly_and_takes_no_keys_even_from_members_that_cannot_work() {
+    for options in SEEDS.flat_map(|seed| [NetworkOptions::healthy(seed), NetworkOptions::bad(seed)]) {
+        let mut network = cluster(options);
+        let handed = |network: &Network| -> u64 {
+            let now = std::time::Instant::now();
+            NAMES.iter().map(|name| network.handover(name).stats(now).started_handed).sum()
+        };
+        let (had, handed_before) = (keys_of(&network, "node-0").len(), handed(&network));
+        network.with_handover("node-0", Handover::retire);
+        network.run_for(seconds(10), check_single);
+        assert!(network.handover("node-0").is_drained(), "{}", network.describe());
+        assert_eq!(handed(&network) - handed_before, had as u64);
+        report(&mut network, &["node-1"], 10);
+        assert_eq!(keys_of(&network, "node-2").len(), KEYS as usize);
+        network.with_handover("node-2", Handover::retire);
+        report(&mut network, &["node-1"], 10);
+        assert_eq!(keys_of(&network, "node-1").len(), KEYS as usize);
+    }
+}

@@ -1,0 +1,161 @@
+//! [`HandoverDriver`]: connects the handovers of a member with its cluster and with the clock.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::time::sleep_until;
+
+use crate::{Cluster, ClusterEvent, Handover, Incoming, Membership, NodeName, Phase, View};
+
+/// Time for which the driver sleeps if no handover has a deadline.
+const IDLE: Duration = Duration::from_secs(3600);
+/// Time for which a member that has found nobody waits for others before it starts keys with saved states.
+const FIRST_PATIENCE: Duration = Duration::from_secs(10);
+
+/// A set of keys with its [`Handover`], which the [`HandoverDriver`] shares with the code that works on the keys.
+pub trait Group: Send + Sync {
+    /// Returns the name of the group, which is the same on all members. It is the channel of the group's messages.
+    fn name(&self) -> &str;
+
+    /// Locks the handover for a call that causes no [`Event`](crate::Event).
+    fn with_handover<T>(&self, call: impl FnOnce(&mut Handover) -> T) -> T;
+
+    /// Locks the handover for a call that may cause events, and wakes the code that handles them.
+    fn change<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T;
+
+    /// Returns false if this member works on all keys of the group. The driver then passes it only timeouts.
+    fn is_shared(&self) -> bool {
+        true
+    }
+
+    /// Returns the time at which the driver has to take its next turn for this group.
+    fn poll_deadline(&self) -> Option<Instant> {
+        self.with_handover(|handover| handover.poll_deadline())
+    }
+
+    /// Returns the messages to send, with their receivers.
+    fn take_messages(&self) -> Vec<(NodeName, Bytes)> {
+        self.with_handover(|handover| std::iter::from_fn(|| handover.poll_message()).collect())
+    }
+}
+
+/// All groups of a member. They may come and go while the driver runs. The caller gives a new group its first view.
+pub trait Groups: Sync {
+    /// The type of the groups.
+    type Group: Group;
+
+    /// Returns the current groups.
+    fn all(&self) -> Vec<Arc<Self::Group>>;
+
+    /// Returns the group with this name.
+    fn find(&self, name: &str) -> Option<Arc<Self::Group>>;
+
+    /// Waits until a group was added, or the caller has changed a handover. Cancelling this must be safe.
+    fn changed(&self) -> impl Future<Output = ()> + Send;
+
+    /// Takes a [report](Handover::poll_report) for the logs.
+    fn report(&self, event: ClusterEvent);
+}
+
+/// Passes views, messages and timeouts to the handovers of a member, and sends their messages. The caller only starts
+/// and stops the work on keys. [`Worker`](crate::Worker) is built on it.
+///
+/// - A message for a group that does not exist here is answered, so that its sender does not wait for this member.
+/// - If the member becomes active without having found the members that it is told to join, keys with saved states
+///   [wait](Handover::wait_if_alone) for 10 s.
+pub struct HandoverDriver<'a, G> {
+    membership: &'a dyn Membership,
+    cluster: Option<&'a Cluster>,
+    groups: &'a G,
+    view: Arc<View>,
+}
+
+impl<'a, G: Groups> HandoverDriver<'a, G> {
+    /// Creates a driver, and passes the current view to the groups. `cluster` sends the messages; it is `None` if there
+    /// is no network, as with [`Solo`](crate::Solo).
+    pub fn new(membership: &'a dyn Membership, cluster: Option<&'a Cluster>, groups: &'a G) -> Self {
+        let driver = HandoverDriver { membership, cluster, groups, view: membership.view() };
+        driver.pass_view();
+        driver.send();
+        driver
+    }
+
+    /// Waits for the next view, message, deadline or change, and handles it. Call it in a loop; cancelling it is safe.
+    ///
+    /// `incoming` waits for the next message, as the `recv` of [`Cluster::incoming`] does. A message is returned if no
+    /// group has its channel and the channel contains `#`: such channels are for the caller's own messages.
+    pub async fn turn(&mut self, incoming: impl Future<Output = Option<Incoming>>) -> Option<Incoming> {
+        let deadline = self.groups.all().iter().filter_map(|group| group.poll_deadline()).min();
+        let deadline = deadline.unwrap_or_else(|| Instant::now() + IDLE);
+        let mut for_caller = None;
+        tokio::select! {
+            view = self.membership.changed(self.view.epoch()) => {
+                self.wait_if_first(&view);
+                self.view = view;
+                self.pass_view();
+            }
+            Some(message) = incoming => for_caller = self.deliver(message),
+            () = self.groups.changed() => {}
+            () = sleep_until(deadline.into()) => {
+                // Groups that are not shared have timers, too. A deadline that is not handled would be due again at once.
+                self.groups.all().iter().for_each(|group| group.change(Handover::handle_timeout));
+            }
+        }
+        self.send();
+        for_caller
+    }
+
+    fn shared_groups(&self) -> impl Iterator<Item = Arc<G::Group>> {
+        self.groups.all().into_iter().filter(|group| group.is_shared())
+    }
+
+    fn pass_view(&self) {
+        for group in self.shared_groups() {
+            group.change(|handover, now| {
+                // A new group may have got a later view than the driver has seen.
+                if handover.view_epoch() <= self.view.epoch() {
+                    handover.set_view(now, self.view.clone());
+                }
+            });
+        }
+    }
+
+    /// Holds back the keys with saved states if the next view makes this node active, and it has not found the members
+    /// that it is told to join: they may be about to start.
+    fn wait_if_first(&self, next: &View) {
+        let phase = |view: &View| view.member(self.membership.me()).map(|me| me.phase);
+        let is_activated = phase(&self.view) == Some(Phase::Joining) && phase(next) == Some(Phase::Active);
+        if is_activated && next.members().len() == 1 && self.cluster.is_some_and(Cluster::expects_members) {
+            for group in self.shared_groups() {
+                group.change(|handover, now| handover.wait_if_alone(now, FIRST_PATIENCE));
+            }
+        }
+    }
+
+    /// Passes a message to its group. Returns it if it is for the caller.
+    fn deliver(&self, message: Incoming) -> Option<Incoming> {
+        if let Some(group) = self.groups.find(&message.channel).filter(|group| group.is_shared()) {
+            group.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
+        } else if message.channel.contains('#') {
+            return Some(message);
+        } else if let Some(cluster) = self.cluster
+            && let Some(reply) = Handover::reply_without_group(&message.payload)
+        {
+            cluster.send(&message.from, &message.channel, reply);
+        }
+        None
+    }
+
+    fn send(&self) {
+        let Some(cluster) = self.cluster else { return };
+        for group in self.shared_groups() {
+            for (to, message) in group.take_messages() {
+                cluster.send(&to, group.name(), message);
+            }
+            while let Some(report) = group.with_handover(Handover::poll_report) {
+                self.groups.report(report);
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! [`KeyState`] and [`StopSignal`]: the arguments of a job besides its item.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::shared::Shared;
+use crate::{Error, Group, Key, Origin, STATE_BYTES_MAX};
+
+/// The state of a key: small bytes that move with it from owner to owner.
+///
+/// An owner that stops in order hands over exactly the last state. If only this node dies, the next owner has a
+/// copy that is at most as old as [`replicate_interval`](crate::HandoverOptions::replicate_interval). To survive
+/// the loss of more members, the worker needs a [store](super::Worker::with_store).
+pub struct KeyState {
+    pub(super) key: Key,
+    pub(super) bytes: Option<Bytes>,
+    pub(super) origin: Origin,
+    pub(super) shared: Arc<Shared>,
+    pub(super) signal: StopSignal,
+}
+
+impl KeyState {
+    /// Returns the key, by which [reports](crate::WorkerReport) name the job.
+    pub fn key(&self) -> Key {
+        self.key
+    }
+
+    /// Returns the state with which the function was started: the last one that any owner has saved,
+    /// or `None` if there is none.
+    pub fn bytes(&self) -> Option<&Bytes> {
+        self.bytes.as_ref()
+    }
+
+    /// Returns where the state comes from, and so how exact it is.
+    pub fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    /// Returns false if another member may have taken over the key, because this node was stalled or cut off. Check it
+    /// before each effect that must not happen twice. The function is then told to stop, and is started again with the
+    /// newest state.
+    pub fn may_act(&self) -> bool {
+        let lease = self.shared.cluster.lease();
+        self.shared.with_handover(|handover| {
+            !self.signal.is_over() && handover.may_act(Instant::now(), self.key, &lease)
+        })
+    }
+
+    /// Saves a new state. It does nothing once the key has moved on.
+    ///
+    /// # Errors
+    /// [`Error::Length`] if it is longer than [`STATE_BYTES_MAX`]. The last state stays.
+    pub fn save(&self, state: impl Into<Bytes>) -> Result<(), Error> {
+        let state = state.into();
+        if state.len() > STATE_BYTES_MAX {
+            let (field, bytes) = ("the state of a key", state.len());
+            return Err(Error::Length { field, bytes, min: 0, max: STATE_BYTES_MAX });
+        }
+        self.shared.change_quietly(|handover, now| {
+            // Looked at while the handover is locked, as the worker ends functions.
+            if !self.signal.is_over() {
+                handover.update_state(now, self.key, state);
+            }
+        });
+        Ok(())
+    }
+}
+
+/// Tells a function to stop. It is cheap to clone.
+#[derive(Debug, Clone)]
+pub struct StopSignal {
+    pub(super) receiver: watch::Receiver<bool>,
+}
+
+impl StopSignal {
+    /// Waits until the function has to stop.
+    pub async fn requested(&self) {
+        let mut receiver = self.receiver.clone();
+        // An error means that the worker is gone.
+        let _requested_or_gone = receiver.wait_for(|is_requested| *is_requested).await.is_ok();
+    }
+
+    /// Waits for `pause`, but no longer than until the function has to stop. Returns true if it has
+    /// to.
+    pub async fn is_requested_within(&self, pause: Duration) -> bool {
+        timeout(pause, self.requested()).await.is_ok()
+    }
+
+    /// Returns true if the function has to stop.
+    pub fn is_requested(&self) -> bool {
+        *self.receiver.borrow() || self.is_over()
+    }
+
+    /// Returns true once the key has moved on.
+    fn is_over(&self) -> bool {
+        self.receiver.has_changed().is_err()
+    }
+}

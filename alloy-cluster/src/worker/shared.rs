@@ -1,0 +1,88 @@
+//! [`Shared`]: the handover of a worker, which its session, its handles, its jobs and the driver use.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use tokio::sync::Notify;
+
+use super::JobStats;
+use crate::{Activity, Cluster, ClusterEvent, Event, Group, Handover, WorkerReport, WorkerReportKind};
+
+pub(crate) struct Shared {
+    pub(super) name: String,
+    pub(super) cluster: Cluster,
+    handover: Mutex<Handover>,
+    pub(super) stats: Mutex<JobStats>,
+    /// Notified when the handover may have events for the session.
+    pub(super) changed: Notify,
+    /// True once the worker has no jobs and starts none.
+    has_ended: AtomicBool,
+}
+
+impl Shared {
+    pub(super) fn new(name: &str, cluster: Cluster, handover: Handover) -> Shared {
+        Shared {
+            name: name.to_owned(),
+            cluster,
+            handover: Mutex::new(handover),
+            stats: Mutex::default(),
+            changed: Notify::new(),
+            has_ended: AtomicBool::new(false),
+        }
+    }
+
+    /// Changes the handover and wakes only the driver. This is for the session itself, and for changes without events.
+    pub(super) fn change_quietly<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T {
+        let result = self.with_handover(|handover| change(handover, Instant::now()));
+        self.cluster.workers.wake_driver();
+        result
+    }
+
+    pub(super) fn report(&self, kind: WorkerReportKind) {
+        self.cluster.tell(ClusterEvent::Worker(WorkerReport { worker: self.name.clone(), kind }));
+    }
+
+    /// Lets the handover continue without jobs: it gives each key that is still here to the member that claims it.
+    pub(super) fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+        self.change(|handover, now| {
+            handover.retire(now);
+            let stopping = handover.statuses().filter(|status| status.activity == Activity::Stopping);
+            for key in stopping.map(|status| status.key).collect::<Vec<_>>() {
+                handover.handle_stopped(now, key, None);
+            }
+        });
+    }
+}
+
+impl Group for Shared {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn with_handover<T>(&self, call: impl FnOnce(&mut Handover) -> T) -> T {
+        call(&mut lock(&self.handover))
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T {
+        let result = self.change_quietly(|handover, now| {
+            let result = change(handover, now);
+            while self.has_ended.load(Ordering::Relaxed)
+                && let Some(event) = handover.poll_event()
+            {
+                if let Event::Stop { key } = event {
+                    handover.handle_stopped(now, key, None);
+                }
+            }
+            result
+        });
+        self.changed.notify_one();
+        result
+    }
+}
+
+/// Locks a mutex even if it is poisoned: a panic in the caller's items or store must not end the other jobs.
+pub(super) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
