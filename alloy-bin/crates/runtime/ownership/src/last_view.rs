@@ -2,18 +2,9 @@
 //! then waits before it takes over all keys.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use alloy_cluster::{Hint, Membership, Phase};
-
-/// The shortest time between two writes: while a thousand members boot, the view changes all the time.
-const WRITE_INTERVAL: Duration = Duration::from_secs(1);
-/// The wait after a failed write: the disk may be full or read-only for a while.
-const FAILED_WAIT: Duration = Duration::from_secs(5);
-
-/// The time for which a member that has left stays in the file. Members that stop together see each other leave, and
-/// still have to wait for each other's saved states at the next start.
-const DEPARTURE_DELAY: Duration = Duration::from_secs(10);
+use alloy_cluster::{Hint, Membership};
 
 /// The file with the last view.
 pub(super) struct LastView {
@@ -32,49 +23,21 @@ impl LastView {
 
     /// Writes the file whenever the members have changed.
     pub(super) async fn follow(self, membership: &dyn Membership) {
-        let (mut written, mut is_failing) = (self.read(), false);
-        let mut view = membership.view();
-        let mut is_delayed = false;
-        loop {
-            if view.member(membership.me()).is_none_or(|me| me.phase == Phase::Leaving) {
-                return;
-            }
-            let hint = Hint::of(&view, membership.me());
-            let has_only_left =
-                hint != written && hint.members().iter().all(|member| written.members().contains(member));
-            if has_only_left && !std::mem::replace(&mut is_delayed, true) {
-                // A member that joins meanwhile is written at once.
-                let changed = tokio::time::timeout(DEPARTURE_DELAY, membership.changed(view.epoch())).await;
-                if let Ok(changed) = changed {
-                    (view, is_delayed) = (changed, false);
-                }
-                continue;
-            }
-            is_delayed = false;
-            // A node that is alone keeps the old list, because all others may be back before this node is.
-            if hint != written && !hint.members().is_empty() {
-                let (path, bytes) = (self.path.clone(), hint.encode());
-                let wrote = tokio::task::spawn_blocking(move || replace(&path, &bytes)).await;
-                match wrote {
-                    Ok(Ok(())) => {
-                        written = hint;
-                        is_failing = false;
-                    }
-                    Ok(Err(error)) => {
-                        if !is_failing {
-                            tracing::warn!(file = %self.path.display(), %error, "cannot write down who is in the cluster, trying again");
-                        }
-                        is_failing = true;
-                        tokio::time::sleep(FAILED_WAIT).await;
-                        view = membership.view();
-                        continue;
-                    }
-                    Err(_ended) => return,
-                }
-                tokio::time::sleep(WRITE_INTERVAL).await;
-            }
-            view = membership.changed(view.epoch()).await;
+        let is_failing = AtomicBool::new(false);
+        self.read().follow(membership, |hint| self.write(hint, &is_failing)).await;
+    }
+
+    /// Writes the file, and logs the first of a series of failures. Returns true on success.
+    async fn write(&self, hint: Hint, is_failing: &AtomicBool) -> bool {
+        let path = self.path.clone();
+        let Ok(wrote) = tokio::task::spawn_blocking(move || replace(&path, &hint.encode())).await else {
+            return false;
+        };
+        let was_failing = is_failing.swap(wrote.is_err(), Ordering::Relaxed);
+        if let (Err(error), false) = (&wrote, was_failing) {
+            tracing::warn!(file = %self.path.display(), %error, "cannot write down who is in the cluster, trying again");
         }
+        wrote.is_ok()
     }
 }
 

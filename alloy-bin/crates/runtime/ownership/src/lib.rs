@@ -3,7 +3,7 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `service.rs` | `Ownership`: this agent's part in the cluster; passes views, messages and timeouts to the shards |
+//! | `service.rs` | `Ownership`: this agent's part in the cluster; runs the library's `HandoverDriver` for the shards |
 //! | `shard.rs` | `Shard`: the keys of one component, with those to start and to stop |
 //! | `capability.rs` | a member whose logs refuse data, and keys that their owners do not know |
 //! | `readiness.rs` | a member waits for its discovery before it takes its share |

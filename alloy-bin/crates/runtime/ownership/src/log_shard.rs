@@ -5,7 +5,6 @@
 //! | --- | --- |
 //! | `task.rs` | the task that connects the other parts with the shard, the members and the disk |
 //! | `saved_states.rs` | the states that this member has, by key and by source |
-//! | `state_file.rs` | their file |
 //! | `lookups.rs` | the questions to all members before a key starts |
 //! | `messages.rs` | the bytes of these questions and their answers |
 //! | `choice.rs` | the choice among the states in the answers |
@@ -37,7 +36,6 @@ mod choice;
 mod lookups;
 mod messages;
 mod saved_states;
-mod state_file;
 mod task;
 mod unreadable;
 

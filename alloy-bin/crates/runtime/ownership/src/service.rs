@@ -1,5 +1,5 @@
-//! This agent's part in the cluster: passes views, messages and timeouts to the shards, and knows
-//! the owners of keys.
+//! This agent's part in the cluster: it runs the library's `HandoverDriver` for the shards, passes other messages
+//! to their receivers, and knows the owners of keys.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use alloy_cluster::{
-    Cluster, Handover, HandoverOptions, HandoverStats, Hint, Incoming, Member, Membership, Phase, Sharder,
-    View,
+    Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint, Incoming,
+    Member, Membership, Phase, Sharder, View,
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -93,9 +93,6 @@ pub(super) struct Peers {
 /// The suffix of a component's name that forms the channel for questions about periods.
 const PERIODS: &str = "#tenures";
 
-/// The time for which a member that has found nobody waits for others before it reads shared files.
-const FIRST_PATIENCE: Duration = Duration::from_secs(10);
-
 /// Shards by component.
 type Shards = BTreeMap<Arc<str>, Arc<Core>>;
 /// Relays by component.
@@ -156,44 +153,14 @@ impl Ownership {
 
     /// Passes views, messages and timeouts to the shards until `stop` is cancelled.
     pub async fn run(&self, mut incoming: Option<mpsc::Receiver<Incoming>>, stop: CancellationToken) {
-        let membership = &self.inner.membership;
-        let mut view = membership.view();
-        self.each(Sharing::Clustered, |core| core.set_view(&view));
-        loop {
-            let deadline = self.deadline().unwrap_or_else(|| Instant::now() + Duration::from_secs(3600));
-            tokio::select! {
-                () = stop.cancelled() => return,
-                changed = membership.changed(view.epoch()) => {
-                    self.wait_if_first(&view, &changed);
-                    view = changed;
-                    self.each(Sharing::Clustered, |core| core.set_view(&view));
-                }
-                Some(message) = receive(&mut incoming) => self.deliver(&message),
-                () = self.inner.work.notified() => {}
-                () = tokio::time::sleep_until(deadline.into()) => {
-                    // Shards that are not shared have timers, too. A deadline that is not handled
-                    // would be due again at once.
-                    let shards: Vec<_> = self.shards().values().cloned().collect();
-                    shards.iter().for_each(|core| core.change(|handover, now| handover.handle_timeout(now)));
-                }
+        let cluster = self.network().map(|peers| &peers.cluster);
+        let shards = Driven(self);
+        let mut driver = HandoverDriver::new(self.membership(), cluster, &shards);
+        while let Some(message) = stop.run_until_cancelled(driver.turn(receive(&mut incoming))).await {
+            if let Some(message) = message {
+                self.deliver(&message);
             }
-            self.send();
-        }
-    }
-
-    /// Holds back the keys with saved states if this node becomes active without having found the members that it is
-    /// told to join: they may be about to start.
-    fn wait_if_first(&self, before: &View, view: &View) {
-        let me = self.inner.membership.me();
-        let is_activated = before.member(me).is_some_and(|me| me.phase == Phase::Joining)
-            && view.member(me).is_some_and(|me| me.phase == Phase::Active);
-        if is_activated
-            && view.members().len() == 1
-            && self.network().is_some_and(|peers| peers.cluster.expects_members())
-        {
-            self.each(Sharing::Clustered, |core| {
-                core.change(|handover, now| handover.wait_if_alone(now, FIRST_PATIENCE))
-            });
+            self.ask_about_periods();
         }
     }
 
@@ -399,43 +366,25 @@ impl Ownership {
         shards.iter().filter(|core| core.sharing == sharing).for_each(|core| work(core));
     }
 
+    /// Handles a message that is not for a handover.
     fn deliver(&self, message: &Incoming) {
         if let Some(component) = message.channel.strip_suffix(PERIODS) {
-            return self.deliver_periods(component, message);
-        }
-        if let Some(component) = message.channel.strip_suffix(LOOKUPS) {
-            return self.deliver_lookup(component, message);
-        }
-        if let Some(component) = message.channel.strip_suffix(FACTS) {
-            return self.deliver_facts(component, message);
-        }
-        if message.channel.ends_with(BACKLOGS) {
-            return self.deliver_backlogs(message);
-        }
-        if let Some(component) = message.channel.strip_suffix(RELAY) {
-            return self.deliver_relayed(component, message);
-        }
-        let shard = self.shards().get(message.channel.as_str()).cloned();
-        if let Some(core) = shard.filter(|core| core.sharing == Sharing::Clustered) {
-            core.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
-        } else if let Some(peers) = &self.inner.peers
-            && !message.channel.contains('#')
-            && let Some(reply) = Handover::reply_without_group(&message.payload)
-        {
-            // This node has another configuration, without the component.
-            peers.cluster.send(&message.from, &message.channel, reply);
+            self.deliver_periods(component, message);
+        } else if let Some(component) = message.channel.strip_suffix(LOOKUPS) {
+            self.deliver_lookup(component, message);
+        } else if let Some(component) = message.channel.strip_suffix(FACTS) {
+            self.deliver_facts(component, message);
+        } else if message.channel.ends_with(BACKLOGS) {
+            self.deliver_backlogs(message);
+        } else if let Some(component) = message.channel.strip_suffix(RELAY) {
+            self.deliver_relayed(component, message);
         }
     }
 
-    fn send(&self) {
+    /// Sends the questions about periods that are due to all other members.
+    fn ask_about_periods(&self) {
         let Some(peers) = &self.inner.peers else { return };
         self.each(Sharing::Clustered, |core| {
-            for (to, message) in core.take_outgoing() {
-                peers.cluster.send(&to, &core.component, message);
-            }
-            while let Some(report) = core.poll_report() {
-                self.inner.history.note(&report);
-            }
             let question = core.lock().intents.poll_ask(Instant::now());
             if let Some(question) = question {
                 let view = self.inner.membership.view();
@@ -457,16 +406,31 @@ impl Ownership {
         }
     }
 
-    fn deadline(&self) -> Option<Instant> {
-        let earliest = |core: &Arc<Core>| {
-            let inner = core.lock();
-            [inner.handover.poll_deadline(), inner.intents.poll_deadline()].into_iter().flatten().min()
-        };
-        self.shards().values().filter_map(earliest).min()
-    }
-
     fn is_drained(&self) -> bool {
         self.shards().values().all(|core| core.sharing == Sharing::Alone || core.lock().handover.is_drained())
+    }
+}
+
+/// The shards as the driver sees them.
+struct Driven<'a>(&'a Ownership);
+
+impl Groups for Driven<'_> {
+    type Group = Core;
+
+    fn all(&self) -> Vec<Arc<Core>> {
+        self.0.shards().values().cloned().collect()
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<Core>> {
+        self.0.shards().get(name).cloned()
+    }
+
+    fn changed(&self) -> impl Future<Output = ()> + Send {
+        self.0.inner.work.notified()
+    }
+
+    fn report(&self, event: ClusterEvent) {
+        self.0.history().note(&event);
     }
 }
 

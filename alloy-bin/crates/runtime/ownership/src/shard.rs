@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Cluster, ClusterEvent, Event, Handover, Hint, Incoming, Lease, NodeName, Version, View};
+use alloy_cluster::{Cluster, Event, Group, Handover, Hint, Incoming, Lease, NodeName, Version, View};
 use bytes::Bytes;
 use tokio::sync::{Notify, mpsc};
 
@@ -166,12 +166,31 @@ impl Core {
     pub(super) fn lease(&self) -> Option<Lease> {
         self.cluster.get().map(|(cluster, _)| cluster.lease())
     }
+}
 
-    pub(super) fn poll_report(&self) -> Option<ClusterEvent> {
-        self.lock().handover.poll_report()
+impl Group for Core {
+    fn name(&self) -> &str {
+        &self.component
     }
 
-    pub(super) fn take_outgoing(&self) -> Vec<Outgoing> {
+    fn with_handover<T>(&self, call: impl FnOnce(&mut Handover) -> T) -> T {
+        call(&mut self.lock().handover)
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Handover, Instant) -> T) -> T {
+        Core::change(self, change)
+    }
+
+    fn is_shared(&self) -> bool {
+        self.sharing == Sharing::Clustered
+    }
+
+    fn poll_deadline(&self) -> Option<Instant> {
+        let inner = self.lock();
+        [inner.handover.poll_deadline(), inner.intents.poll_deadline()].into_iter().flatten().min()
+    }
+
+    fn take_messages(&self) -> Vec<Outgoing> {
         std::mem::take(&mut self.lock().outgoing)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use alloy_cluster::Version;
+use alloy_cluster::{SavedState, Version};
 use bytes::Bytes;
 
 use crate::intents::State;
@@ -20,6 +20,12 @@ pub(super) struct Record {
     pub(super) key: u64,
     pub(super) version: Version,
     pub(super) state: Bytes,
+}
+
+impl Record {
+    pub(super) fn to_saved(&self) -> SavedState {
+        (self.key, self.version, self.state.clone())
+    }
 }
 
 /// The states of one component.

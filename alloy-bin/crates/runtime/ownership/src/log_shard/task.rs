@@ -8,14 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use alloy_cluster::{Activity, Incoming, NodeName, Phase};
+use alloy_cluster::{Activity, Incoming, NodeName, Phase, StateFile};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
 use super::lookups::{Lookups, Member};
 use super::saved_states::{Record, SavedStates};
-use super::state_file::StateFile;
 use super::{LOOKUPS, OwnPositions, Targets, lock};
 use crate::{Ownership, Shard, Turn};
 use alloy_system::{finished, join};
@@ -128,11 +127,12 @@ impl Task {
                 "cannot read the saved positions of shared logs, those of the other members are used");
             Vec::new()
         });
+        let loaded: Vec<Record> =
+            loaded.into_iter().map(|(key, version, state)| Record { key, version, state }).collect();
         let records = if loaded.is_empty() || own.replace_states { own.records } else { loaded };
         let now = Instant::now();
         records.into_iter().for_each(|record| self.saved.put(now, record));
-        let states = self.saved.all().into_iter().map(|record| (record.key, record.version, record.state));
-        self.shard.restore(states.collect());
+        self.shard.restore(self.saved.all().iter().map(Record::to_saved).collect());
     }
 
     /// Does everything that is due. Returns the time of the next work.
@@ -221,8 +221,8 @@ impl Task {
         }
         self.write = Some(spawn_blocking(move || {
             let result = match all {
-                Some(all) => file.replace(&all),
-                None => file.append(&changed),
+                Some(all) => file.replace(all.iter().map(Record::to_saved)),
+                None => file.append(changed.iter().map(Record::to_saved)),
             };
             (file, changed, result)
         }));
