@@ -3,7 +3,7 @@
 
 Renders every values file in charts/alloy/ci and the values inside the GitOps examples; compares with the golden renders; validates strictly against
 Kubernetes' schemas and the CRDs' own; looks for what schemas cannot see (chart_rules.py); has Alloy itself validate the configurations and take the
-arguments that come out; tries values that must be refused; lints, packages and installs by dry run. --update writes the golden renders anew.
+arguments that come out; tries the values of ci/cases.yaml, and values that must be refused; lints, packages and installs by dry run. --update writes the golden renders anew.
 
 CRD_SCHEMAS names a folder with JSON schemas of the CRDs (`application_v1alpha1.json`). `.ci/build` makes both versions of Helm.
 """
@@ -25,6 +25,7 @@ from lib.tools import only_one, restart_with
 
 restart_with("chart", ["kubernetes-validate==1.37.0", "PyYAML==6.0.3", "jsonschema==4.26.0"])
 
+import chart_cases
 import chart_rules
 import jsonschema
 import kubernetes_validate
@@ -42,32 +43,26 @@ CRDS = {"argoproj.io/v1alpha1", "helm.toolkit.fluxcd.io/v2", "kustomize.toolkit.
 # Names of Alloy's chart that are taken and have no default of their own.
 WITHOUT_DEFAULT = re.compile(
     r"configReloader\.(image|customArgs|resources|securityContext)"
-    r"|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+")
+    r"|agent|enabled|controller\.autoscaling\.(enabled|minReplicas|maxReplicas|target\w+|scaleDown|scaleUp)|alloy\.resources\.\w+")
 # Values that must be refused, and words that say why. CLAIM, DEPLOYMENT and SCALED stand for what follows here.
 WORDS = {
-    "CLAIM": '{"metadata":{"name":"%s"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}',
+    "CLAIM": '{"metadata":{"name":"a"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}',
     "SCALED": "DEPLOYMENT controller.autoscaling.horizontal.enabled=true", "DEPLOYMENT": "controller.type=deployment",
 }
 REFUSED = """
-controller.typ=statefulset -> typ ;; controller.type=sts -> controller ;; alloy.clustring.enabled=true -> clustring ;; agent.listenPort=1 -> agent
-alloy.clustering.enabled=maybe -> clustering ;; alloy.listenPort=123456 -> listenPort ;; alloy.uiPathPrefix=/alloy -> uiPathPrefix
-alloy.storage.maxSize=lots -> maxSize ;; controller.resources.requests.cpu=1 -> controller.resources has no effect in this chart: use alloy.resources
-controller.extraPorts=[] -> controller.extraPorts has no effect in this chart: use alloy.extraPorts ;; image.repository=grafana/alloy -> another program
-alloy.affinity={} -> alloy.affinity has no effect in this chart: use controller.affinity ;; alloy.extraVolumes=[] -> use controller.volumes.extra
-replicas=3 -> replicas has no effect in this chart: use controller.replicas ;; controller.podDisruptionBudget.enabled=true -> a DaemonSet
-controller.volumeClaimTemplates=[CLAIM] -> needs controller.type=statefulset ;; controller.autoscaling.horizontal.enabled=true -> one pod on each node
-controller.type=statefulset controller.volumeClaimTemplates=[CLAIM,CLAIM] -> of controller.volumeClaimTemplates is mounted nowhere
-DEPLOYMENT controller.podDisruptionBudget.minAvailable=1 controller.podDisruptionBudget.maxUnavailable=1 -> takes one of them
+controller.type=sts -> controller ;; alloy.clustering.enabled=maybe -> clustering ;; alloy.listenPort=123456 -> listenPort
+alloy.storage.maxSize=lots -> maxSize ;; controller.podDisruptionBudget.enabled=true -> a DaemonSet ;; alloy.extraEnv=[{"name":"A","value":true}] -> extraEnv
+alloy.controller={"type":"statefulset","volumeClaimTemplates":[CLAIM]} -> Write it beside `alloy:` and not below it
+DEPLOYMENT controller.replicas=2 controller.podDisruptionBudget.minAvailable=1 controller.podDisruptionBudget.maxUnavailable=1 -> takes one of them
 SCALED controller.autoscaling.horizontal.externalHPA=true -> set one of them ;; SCALED alloy.resources={"requests":null} -> set alloy.resources.requests.memory
-SCALED controller.autoscaling.horizontal.targetMemoryUtilizationPercentage=0 -> needs targetCPUUtilizationPercentage or
-SCALED controller.autoscaling.horizontal.minReplicas=9 -> minReplicas is above maxReplicas ;; alloy.configMap.create=false -> needs alloy.configMap.name
-alloy.configMap.create=false alloy.configMap.name=x alloy.configMap.content=a -> has its own content
+SCALED controller.autoscaling.horizontal.minReplicas=9 -> minReplicas is above maxReplicas
 alloy.configMap.files={"config.alloy":"a"} -> put its text into alloy.configMap.content ;; alloy.configMap.folder=true -> needs alloy.configMap.files or
 alloy.clustering.keysSecret.name=x -> needs alloy.clustering.enabled=true ;; DEPLOYMENT alloy.storage.hostPath=/x -> two pods on a node would use one folder
-serviceMonitor.enabled=true service.enabled=false -> podMonitor needs no Service
 podMonitor.enabled=true alloy.enableHttpServerPort=false service.enabled=false -> podMonitor needs alloy.enableHttpServerPort
-ingress.enabled=true -> ingress.faroPort=12347 is no port of the Service ;; alloy.extraEnv=[{"name":"A","value":true}] -> extraEnv
-rbac.namespaces=["a"] rbac.clusterRules=[{"nonResourceURLs":["/metrics"],"verbs":["get"]}] -> leave one of them out
+alloy.securityContext={"runAsUser":0,"runAsNonRoot":true} -> contradicts runAsNonRoot ;; image.tag=1-minimal alloy.configMap.content=import.git"a" -> `-minimal`
+alloy.configMap={"content":"{{.Release.Name}}{{.Entry}}"} -> or set alloy.configMap.tpl
+alloy.mounts.extra=[{"name":"a","mountPath":"/a"}] -> the volume a, which does not exist
+alloy.mounts.extra=[{"name":"a","mountPath":"/var/lib/alloy","readOnly":true}] -> the volume a is read-only
 """
 RESULTS: list[bool] = []
 
@@ -129,7 +124,10 @@ def test() -> None:
     check_values()
     check_documentation()
     for name in HELMS:
+        check_cases(name)
+        check_empty_keys(name)
         check_package(name)
+    check_notes()
     say(f"{sum(RESULTS)} passed, {RESULTS.count(False)} failed")
     if not all(RESULTS):
         fail("the chart has faults")
@@ -181,11 +179,52 @@ def write_values(values: Json) -> pathlib.Path:
 def refusal(name: str, settings: str) -> str:
     """Returns why Helm does not take these values."""
     for word, meaning in WORDS.items():
-        for letter in "ab":
-            settings = settings.replace(word, meaning.replace("%s", letter), 1)
+        settings = settings.replace(word, meaning)
     flags = [part for setting in settings.split() for part in ("--set-json" if setting.partition("=")[2][:1] in "[{" else "--set", setting)]
     done = helm(name, "template", "r", CHART, *flags)
     return done.stderr if done.returncode else "it was not refused"
+
+
+def check_cases(name: str) -> None:
+    """Renders all cases in one run of Helm, as the dependencies of one chart."""
+    parent = make_folder()
+    cases = {f"case{number}": case for number, case in enumerate(yaml.safe_load((CHART / "ci/cases.yaml").read_text()))}
+    helm(name, "package", CHART, "-d", parent / "charts")
+    parts = [{"name": "alloy", "version": "*", "alias": alias} for alias in cases]
+    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": parts}))
+    text = render(write_values({alias: chart_cases.values_of(case) for alias, case in cases.items()}), name, parent)
+    for alias, case in cases.items():
+        own = re.findall(rf"^# Source: parent/charts/{alias}/templates/(?!tests/)(?:.*\n(?!# Source))*", text + "\n", re.MULTILINE)
+        wrong = list(chart_cases.faults(case, [yaml.load(part.removesuffix("---\n"), yaml.CSafeLoader) for part in own]))
+        expect(f"{name}: {case['name']}", not wrong, wrong)
+
+
+def check_empty_keys(name: str) -> None:
+    """A key without a value, as in `podLabels:`, removes its default. Only the keys that Grafana's chart needs too must have one."""
+    needed = {"type", "listenPort", "repository", "faroPort", "path", "pathType", "maxReplicas", "selectPolicy"}
+
+    def emptied(values: Json) -> Json:
+        return {key: emptied(value) if isinstance(value, dict) and value else None for key, value in values.items() if key not in needed}
+
+    values = emptied(yaml.safe_load((CHART / "values.yaml").read_text()))
+    values["controller"]["type"] = "statefulset"
+    for part in (values["alloy"]["clustering"], values["service"], values["networkPolicy"], values["ingress"], values["serviceMonitor"]):
+        part["enabled"] = True
+    values["alloy"]["resources"] = values["alloy"]["securityContext"] = values["global"]["podSecurityContext"] = None
+    wrong = [problem for thing in documents(render(write_values(values), name)) for problem in schema_problems(thing)]
+    expect(f"{name}: keys may be empty", not wrong, wrong)
+
+
+def check_notes() -> None:
+    """Only Helm 4 shows the notes without a cluster."""
+    for settings, words, is_said in [
+        ("alloy.clustering.enabled=true", "between members has no keys", True),
+        ("alloy.clustering.enabled=true,alloy.clustering.keysSecret.name=a", "has no keys", False),
+        ("alloy.configMap.create=false", "has added a toleration", True),
+        ("replicas=2", "WARNING: replicas has no effect: use controller.replicas", True),
+    ]:
+        done = helm("helm4", "install", "r", CHART, "--dry-run=client", "--set", settings)
+        expect(f"the notes for {settings}", done.returncode == 0 and (words in done.stdout.partition("NOTES:")[2]) == is_said, done.stdout[-900:] + done.stderr)
 
 
 def compare_with_golden(releases: dict[str, str]) -> None:
@@ -208,23 +247,24 @@ def compare_with_golden(releases: dict[str, str]) -> None:
 def check_values() -> None:
     """The values, their schema, and the lists in the templates are the same."""
     values, schema = yaml.safe_load((CHART / "values.yaml").read_text()), json.loads((CHART / "values.schema.json").read_text())
-    # Helm itself refuses values that are not in the schema.
     wrong = [name for name in undocumented(values, schema, schema) if not WITHOUT_DEFAULT.fullmatch(name)]
-    expect("what the schema has is in the values, and it takes no other keys", not wrong, wrong)
-    check = (CHART / "templates/_check.tpl").read_text()
-    for place in ("alloy", "controller"):
-        names = {name.strip('"') for name in check.partition(f"$of{place.capitalize()} := list")[2].partition("-}}")[0].split()}
-        expect(f"templates/_check.tpl lists the values of {place}", names == set(values[place]), names ^ set(values[place]))
+    expect("what the schema has is in the values", not wrong, wrong)
+    listed = yaml.safe_load((CHART / "templates/_keys.tpl").read_text().partition('"alloy.knownKeys" -}}')[2].partition("{{- end }}")[0])
+    for section in {*listed, *(name for name, value in values.items() if isinstance(value, dict) and name != "global")}:
+        part, defaults = schema, values
+        for key in filter(None, section.split(".")):
+            part, defaults = part["properties"][key], defaults[key]
+        part = schema["definitions"][part["$ref"].rpartition("/")[2]] if "$ref" in part else part
+        names = set(listed.get(section, "").split())
+        expect(f"templates/_keys.tpl and the schema have the keys of `{section}`", set(defaults) <= names == set(part["properties"]), names ^ set(part["properties"]))
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
     expect("appVersion is the agent's version", f'\nversion = "{version}"' in (ROOT / "Cargo.toml").read_text(), version)
 
 
 def undocumented(values: Json, schema: Json, root: Json, above: str = "") -> Iterator[str]:
     schema = root["definitions"][schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
-    if "properties" in schema and schema.get("additionalProperties") is not False and not above.startswith("global"):
-        yield f"any key in {above}"
     for name, part in schema.get("properties", {}).items():
-        if name not in values and part.get("$ref") != "#/definitions/refused":
+        if name not in values:
             yield above + name
         elif isinstance(values.get(name), dict):
             yield from undocumented(values[name], part, root, f"{above}{name}.")

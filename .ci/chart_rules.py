@@ -16,7 +16,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 STOP_S = 1 + sum(int(re.findall(rf"{name}: Duration = Duration::from_secs\((\d+)\)", (ROOT / path).read_text())[0]) for path, name in (
     ("alloy-bin/src/run.rs", "HAND_OVER_PATIENCE"), ("alloy-bin/crates/runtime/graph/src/stop.rs", "STOP_PATIENCE"),
     ("alloy-bin/crates/runtime/server/src/listener.rs", "DRAIN")))
-UNITS = {"": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
+UNITS = {"m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 class Release:
@@ -48,6 +48,10 @@ class Release:
         mount = max(mounts, key=lambda mount: len(mount["mountPath"]), default={})
         return mount, self.volumes.get(mount.get("name", ""), {})
 
+    def security_of(self, container: Json) -> Json:
+        """Returns the pod's security context with the container's on top."""
+        return {**self.pod.get("securityContext", {}), **container.get("securityContext", {})}
+
 
 def twice(things: Iterable[Hashable]) -> list[Any]:
     return [thing for thing, count in collections.Counter(things).items() if count > 1]
@@ -67,6 +71,24 @@ def mounts_and_volumes_belong_together(release: Release) -> Iterator[Any]:
     mounts = [(container["name"], mount) for container in release.all_containers for mount in container.get("volumeMounts", [])]
     yield from twice(names) + twice((container, mount["mountPath"].rstrip("/")) for container, mount in mounts)
     yield from set(names) ^ {mount["name"] for _, mount in mounts}
+
+
+def containers_can_start(release: Release) -> Iterator[Any]:
+    """The API server and the kubelet accept each container, and the agent can write its folder."""
+    for container in release.all_containers:
+        security, resources, mounts = release.security_of(container), container.get("resources", {}), container.get("volumeMounts", [])
+        if security.get("runAsNonRoot") and security.get("runAsUser", 0) == 0:
+            yield container["name"], security
+        if security.get("privileged") and security.get("allowPrivilegeEscalation") is False:
+            yield container["name"], security
+        limits = resources.get("limits", {})
+        yield from (name for name, request in resources.get("requests", {}).items() if quantity(str(request)) > quantity(str(limits.get(name, request))))
+        yield from twice(mount["mountPath"].rstrip("/") for mount in mounts)
+        yield from {mount["name"] for mount in mounts} - {*release.volumes, *release.claims}
+    yield from twice([*(volume["name"] for volume in release.pod["volumes"]), *release.claims])
+    mount, volume = release.mount_of(release.flags["storage.path"])
+    if not mount or mount.get("readOnly") or "hostPath" in volume and release.security_of(release.alloy).get("runAsUser"):
+        yield f"the agent cannot write to {release.flags['storage.path']}"
 
 
 def the_log_is_on_a_volume_with_room_for_it(release: Release) -> Iterator[Any]:
@@ -136,7 +158,7 @@ def ports_exist_and_have_right_names(release: Release) -> Iterator[Any]:
     asked += [(container[probe]["httpGet"]["port"], "TCP") for container in release.containers for probe in ("startupProbe", "readinessProbe", "livenessProbe")
               if "httpGet" in container.get(probe, {})]
     asked += [(port["port"], port.get("protocol", "TCP")) for policy in release.of_kind("NetworkPolicy") for rule in policy["spec"].get("ingress", [])
-              for port in rule.get("ports", [])]
+              if "from" not in rule for port in rule.get("ports", [])]
     yield from set(asked) - release.ports
     backends = [path["backend"]["service"] for thing in release.of_kind("Ingress") for rule in thing["spec"]["rules"] for path in rule["http"]["paths"]]
     yield from {(backend["name"], backend["port"]["number"]) for backend in backends} - {(service, port["port"]) for service, port in of_services}
@@ -145,16 +167,19 @@ def ports_exist_and_have_right_names(release: Release) -> Iterator[Any]:
 def members_find_each_other(release: Release) -> Iterator[Any]:
     if release.flags.get("cluster.enabled") != "true":
         return
-    port = int(release.flags["server.http.listen-addr"].rpartition(":")[2])
-    service, wanted = release.headless.get(release.flags["cluster.join-addresses"], {}), {(port, "TCP"), (port, "UDP")}
+    port = int(release.flags.get("cluster.listen-addr", release.flags["server.http.listen-addr"]).rpartition(":")[2])
+    service, wanted = release.headless.get(release.flags["cluster.join-addresses"].split(",")[0], {}), {(port, "TCP"), (port, "UDP")}
     # Without addresses of those that are not ready, the first members would wait for each other.
     if not service.get("publishNotReadyAddresses"):
         yield "the headless Service"
-    yield from wanted - release.ports
-    yield from wanted - {(each["targetPort"], each["protocol"]) for each in service.get("ports", [])}
+    # Of a port that members have for themselves, only TCP is declared.
+    declared = {(port, "TCP")} if "cluster.listen-addr" in release.flags else wanted
+    yield from declared - release.ports
+    yield from declared - {(each["targetPort"], each["protocol"]) for each in service.get("ports", [])}
     for policy in release.of_kind("NetworkPolicy"):
-        opened = {(each["port"], each["protocol"]) for rule in policy["spec"].get("ingress", []) for each in rule.get("ports", [])}
-        yield from wanted - opened if opened else ()
+        for direction in ("ingress", "egress"):
+            opened = {(each["port"], each["protocol"]) for rule in policy["spec"].get(direction, []) for each in rule.get("ports", [])}
+            yield from wanted - opened if opened else ()
     keys = release.flags.get("cluster.keys-file")
     if keys and "secret" not in release.mount_of(keys)[1]:
         yield f"{keys} is on no Secret"
@@ -206,12 +231,13 @@ def rights_are_least(release: Release) -> Iterator[Any]:
 def pods_are_restricted(release: Release) -> Iterator[Any]:
     """The Pod Security Standard `restricted`, but for what reads the node's files or network."""
     security, host = release.pod["securityContext"], {name: volume["hostPath"]["path"] for name, volume in release.volumes.items() if "hostPath" in volume}
-    reads_node = any(path.startswith("/var") for path in host.values())
+    reads_node = bool(set(host.values()) - {"/", "/proc", "/sys"})
     if security["runAsNonRoot"] == reads_node or (security["runAsUser"] == 0) != reads_node or security["seccompProfile"] != {"type": "RuntimeDefault"}:
         yield security
+    capabilities = {"drop": ["ALL"]} | ({"add": ["DAC_OVERRIDE"]} if reads_node else {})
     for container in release.all_containers:
         own = container.get("securityContext", {})
-        if own.get("allowPrivilegeEscalation") is not False or own.get("capabilities") != {"drop": ["ALL"]} or not own.get("readOnlyRootFilesystem"):
+        if own.get("allowPrivilegeEscalation") is not False or own.get("capabilities") != capabilities or not own.get("readOnlyRootFilesystem"):
             yield container["name"], own
     yield from (mount for mount in release.alloy["volumeMounts"]
                 if mount["name"] in host and not mount.get("readOnly") and mount["mountPath"] != release.flags["storage.path"])
@@ -224,7 +250,7 @@ def names_are_names(release: Release) -> Iterator[Any]:
 
 
 RULES = [
-    mounts_and_volumes_belong_together, the_log_is_on_a_volume_with_room_for_it, nothing_looks_like_drift,
+    mounts_and_volumes_belong_together, containers_can_start, the_log_is_on_a_volume_with_room_for_it, nothing_looks_like_drift,
     the_configuration_is_in_a_config_map_that_may_change, selectors_select_the_pods_alone, ports_exist_and_have_right_names, members_find_each_other,
     variables_are_defined_once, pods_have_a_name_and_the_time_to_stop, replicas_have_one_master, rights_are_least, pods_are_restricted, names_are_names,
 ]

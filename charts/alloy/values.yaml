@@ -15,34 +15,35 @@ global:
     pullPolicy: ""
     # -- Overrides `image.pullSecrets`.
     pullSecrets: []
-  # -- The pod's security context. With `alloy.mounts.varlog` or `.dockercontainers`, the pod runs as uid 0 without
-  # capabilities, unless you set another `runAsUser`.
+  # -- The pod's security context. `auto` is uid and gid 65532, or root if the agent needs it: for folders of the node,
+  # capabilities, or an init container that prepares its folder. `null` leaves a field out.
   podSecurityContext:
-    runAsNonRoot: true
-    runAsUser: 65532
-    runAsGroup: 65532
+    runAsNonRoot: auto
+    runAsUser: auto
+    runAsGroup: auto
     fsGroup: 65532
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile:
       type: RuntimeDefault
 
 crds:
-  # -- No effect: this chart installs no CRDs.
+  # -- No effect: this chart installs no CRDs. `podlogs-crd.yaml` has the one for `loki.source.podlogs`.
   create: true
 
 alloy:
   configMap:
-    # -- Create a ConfigMap from `content` and `files`. With `false`, `name` must name an existing one.
+    # -- Create a ConfigMap from `content` and `files`. With `false`, it must exist.
     create: true
-    # -- The configuration. Helm does not expand it, unless `tpl` is set.
+    # -- The configuration.
     content: ""
     # -- More files by name, for `import.file` or `folder`.
     files: {}
     # -- Run all `*.alloy` files of the ConfigMap as one configuration.
     folder: false
-    # -- Expand `{{ }}` in `content` and `files`, as Alloy's chart does.
-    tpl: false
-    # -- The ConfigMap's name.
+    # -- Let Helm expand `{{ }}` in `content` and `files`. If not set, it expands `content` that is written for it: with
+    # `.Values`, `.Release`, escaped braces, or braces outside a string.
+    tpl: null
+    # -- The ConfigMap's name; that of the other objects if not set.
     name: null
     # -- The key of the configuration; `config.alloy` if not set.
     key: null
@@ -60,17 +61,22 @@ alloy:
       name: ""
       # -- The Secret's key.
       key: keys
+  # -- DaemonSet without clustering: `discovery.kubernetes` finds the pods of the agent's `node`, or of the whole `cluster`.
+  # `auto` is `node`, with a toleration for all taints, so that every node has an agent; it is `cluster` if
+  # `controller.nodeSelector` or `.affinity` excludes nodes.
+  discoveryScope: auto
   # -- No effect: all features are available at every level.
   stabilityLevel: generally-available
   # -- The folder for write-ahead logs and positions. A volume of `alloy.mounts.extra` at this path takes precedence,
-  # then the first claim without a mount, then `alloy.storage`.
+  # then the first claim without a mount, then a folder of the node, then a volume above this path or at /tmp/alloy,
+  # then an emptyDir.
   storagePath: /var/lib/alloy
   storage:
-    # -- The space for all write-ahead logs together, as a size or a share of the volume. If not set: 80% of a claim, or
-    # 4GiB of an emptyDir or the node's disk.
+    # -- The space for all write-ahead logs together, as a size or a share of the volume. If not set: 80% of a claim or
+    # of an emptyDir's limit, otherwise 4GiB.
     maxSize: ""
-    # -- DaemonSet: the node's folder for `alloy.storagePath`, which needs uid 0. If not set:
-    # `/var/lib/alloy/NAMESPACE-NAME` if the pod reads the node's logs, otherwise an emptyDir.
+    # -- DaemonSet: the node's folder for `alloy.storagePath`, which the agent's user must be able to write. If not set:
+    # `/var/lib/alloy/NAMESPACE-NAME` if the agent reads the node's logs as root.
     hostPath: ""
     # -- The size of the emptyDir above which the pod is evicted.
     emptyDirSizeLimit: 5Gi
@@ -78,7 +84,7 @@ alloy:
   enableHttpServerPort: true
   # -- The HTTP server's address.
   listenAddr: 0.0.0.0
-  # -- The HTTP server's port. Members also use it for their traffic, over TCP and UDP.
+  # -- The HTTP server's port. Members also use it for their traffic, over TCP and UDP, but see `networkPolicy.ingress`.
   listenPort: 12345
   # -- `HTTPS` if the configuration's `http` block has TLS.
   listenScheme: HTTP
@@ -86,7 +92,7 @@ alloy:
   initialDelaySeconds: 0
   # -- The timeout of the readiness and startup probes.
   timeoutSeconds: 1
-  # -- Only `/` is supported.
+  # -- The path below which the pages are served.
   uiPathPrefix: /
   # -- No effect: the agent sends no usage reports.
   enableReporting: true
@@ -96,7 +102,7 @@ alloy:
   envFrom: []
   # -- The container's command.
   command: []
-  # -- More arguments, after the chart's.
+  # -- More arguments, after the chart's. The last of repeated flags counts.
   extraArgs: []
   # -- More ports of the container and both Services: name, port, targetPort, protocol, appProtocol, nodePort, hostPort.
   extraPorts: []
@@ -109,13 +115,14 @@ alloy:
     dockercontainers: false
     # -- More volumeMounts, for `controller.volumes.extra` or claims.
     extra: []
-  # -- The container's security context.
+  # -- The container's security context. `auto` is no escalation, a read-only root file system and no capabilities, unless
+  # other values need more. With `runAsUser: 0` or `privileged`, no capability is dropped.
   securityContext:
-    allowPrivilegeEscalation: false
-    readOnlyRootFilesystem: true
+    allowPrivilegeEscalation: auto
+    readOnlyRootFilesystem: auto
     capabilities:
-      drop: [ALL]
-  # -- The container's resources.
+      drop: auto
+  # -- The container's resources. These requests are lowered to a smaller limit.
   resources:
     requests:
       cpu: 100m
@@ -130,7 +137,7 @@ alloy:
 image:
   # -- The registry. No image is published, so set yours.
   registry: ""
-  # -- The repository.
+  # -- The repository. `grafana/alloy` is replaced by the default, together with its tag and digest.
   repository: alloy
   # -- The tag; the chart's `appVersion` if not set.
   tag: null
@@ -146,13 +153,13 @@ rbac:
   create: true
   # -- Create a Role in each of these namespaces instead of a ClusterRole. `clusterRules` are left out.
   namespaces: []
-  # -- Components that read the Kubernetes API, such as `discovery.kubernetes`, if they are in an existing ConfigMap or
-  # an imported module. The role has only the permissions that they need. With an existing ConfigMap and no names here,
-  # it has those for all components, also to read Secrets.
+  # -- Components that read the Kubernetes API, such as `discovery.kubernetes`, if they are in an existing ConfigMap, an
+  # imported module or `remotecfg`. Without names here, the role for such a configuration has the permissions for all
+  # components, also to read Secrets.
   components: []
-  # -- Let `prometheus.operator.*` read all Secrets and ConfigMaps. Without it, endpoints that need one are not scraped,
-  # and the component is unhealthy.
-  secrets: false
+  # -- Let `prometheus.operator.*` read the Secrets and ConfigMaps that monitors name; if not set, they may. With `false`,
+  # endpoints that need one are not scraped, and the component is unhealthy.
+  secrets: null
   # -- Rules for namespaced resources; if not set, those that the components need.
   rules: null
   # -- Rules for cluster-wide resources; if not set, those that the components need.
@@ -167,7 +174,7 @@ serviceAccount:
   annotations: {}
   # -- The name.
   name: null
-  # -- Mount its token; if not set, only if there are rules.
+  # -- Mount its token; if not set, only if a component or another container may need it.
   automountServiceAccountToken: null
 
 configReloader:
@@ -198,7 +205,7 @@ controller:
   terminationGracePeriodSeconds: 90
   # -- The number of old revisions to keep.
   revisionHistoryLimit: 10
-  # -- `updateStrategy`, or `strategy` of a Deployment.
+  # -- `updateStrategy`, or `strategy` of a Deployment. A Deployment with a lasting volume stops the old pod first.
   updateStrategy: {}
   # -- The pod's nodeSelector.
   nodeSelector: {}
@@ -271,12 +278,13 @@ controller:
 networkPolicy:
   # -- Create a NetworkPolicy.
   enabled: false
-  # -- Only `kubernetes` is supported.
+  # -- Only `kubernetes` creates a policy.
   flavor: kubernetes
   # -- The directions to limit.
   policyTypes: [Ingress, Egress]
-  # -- Allowed sources. If not set: all for the HTTP port and `extraPorts`, and this release's pods for the traffic
-  # between members.
+  # -- Allowed sources. If not set: all for the HTTP port, `extraPorts` and the ports of `extraContainers`, and only this
+  # release's pods for the traffic between members, which moves to the next free port after `alloy.listenPort`.
+  # Members may always reach each other. Kubernetes applies no policy to pods with `controller.hostNetwork`.
   ingress: null
   # -- Allowed destinations; all by default.
   egress: [{}]

@@ -1,4 +1,4 @@
-# A cluster on the nodes' network, its folder on the nodes' disks chosen by hand; whoever runs it has given it to uid 65532.
+# A cluster on the nodes' network, its folder on the nodes' disks chosen by hand.
 alloy:
   clustering: { enabled: true }
   listenPort: 12346

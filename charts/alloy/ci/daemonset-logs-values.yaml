@@ -1,4 +1,4 @@
-# The node's log files: uid 0 without a capability, positions on the node's disk.
+# The node's log files: uid 0 with one capability, positions on the node's disk.
 alloy:
   configMap:
     content: |

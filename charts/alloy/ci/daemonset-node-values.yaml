@@ -1,4 +1,6 @@
 # The node's metrics: its /proc, /sys and file systems, read-only, in the node's network, without a right.
+global:
+  podSecurityContext: { runAsUser: 65532 }
 alloy:
   configMap:
     content: |

@@ -47,5 +47,3 @@ alloy:
           bearer_token = remote.kubernetes.secret.store.data["token"]
         }
       }
-rbac:
-  secrets: true

@@ -1,97 +1,35 @@
-{{/* Values that contradict each other: a sentence says what to do instead. */}}
-
-{{- /* Values that stand in the wrong place, and other names that people try: the message has the right one. Grafana's chart
-       ignores them. The schema lets these names pass. */}}
-{{- define "alloy.checkNames" -}}
-{{- $ofAlloy := list
-  "clustering" "command" "configMap" "enableHttpServerPort" "enableReporting" "envFrom" "extraArgs" "extraEnv"
-  "extraPorts" "hostAliases" "initialDelaySeconds" "lifecycle" "listenAddr" "listenPort" "listenScheme"
-  "livenessProbe" "mounts" "resources" "securityContext" "stabilityLevel" "startupFailureThreshold" "storage"
-  "storagePath" "timeoutSeconds" "uiPathPrefix"
--}}
-{{- $ofController := list
-  "affinity" "autoscaling" "dnsPolicy" "enableStatefulSetAutoDeletePVC" "extraAnnotations" "extraContainers"
-  "extraLabels" "hostNetwork" "hostPID" "initContainers" "minReadySeconds" "nodeSelector" "parallelRollout"
-  "podAnnotations" "podDisruptionBudget" "podLabels" "priorityClassName" "replicas" "revisionHistoryLimit"
-  "spread" "terminationGracePeriodSeconds" "tolerations" "topologySpreadConstraints" "type" "updateStrategy"
-  "volumeClaimTemplates" "volumes"
--}}
-{{- $names := dict
-  "alloy.extraVolumes" "controller.volumes.extra"
-  "alloy.extraVolumeMounts" "alloy.mounts.extra"
-  "alloy.podSecurityContext" "global.podSecurityContext"
-  "alloy.rbac" "rbac"
-  "alloy.readinessProbe" "alloy.initialDelaySeconds and alloy.timeoutSeconds"
-  "alloy.serviceAccount" "serviceAccount"
-  "config" "alloy.configMap.content"
-  "env" "alloy.extraEnv"
-  "extraVolumes" "controller.volumes.extra"
-  "extraVolumeMounts" "alloy.mounts.extra"
-  "replicaCount" "controller.replicas"
--}}
-{{- range $ofAlloy -}}
-  {{- $_ := set $names . (printf "alloy.%s" .) -}}
-  {{- $_ := set $names (printf "controller.%s" .) (printf "alloy.%s" .) -}}
-{{- end -}}
-{{- range $ofController -}}
-  {{- $_ := set $names . (printf "controller.%s" .) -}}
-  {{- $_ := set $names (printf "alloy.%s" .) (printf "controller.%s" .) -}}
-{{- end -}}
-{{- range $name, $right := $names -}}
-  {{- $path := splitList "." $name -}}
-  {{- $place := eq (len $path) 1 | ternary $.Values (index $.Values (first $path)) -}}
-  {{- if hasKey $place (last $path) -}}
-    {{- fail (printf "%s has no effect in this chart: use %s" $name $right) -}}
-  {{- end -}}
-{{- end -}}
-{{- end }}
+{{/* Values that cannot work stop the rendering. Values that work, but perhaps not as the user expects, are warnings. */}}
 
 {{- define "alloy.check" -}}
-{{- include "alloy.checkNames" . -}}
 {{- $alloy := .Values.alloy -}}
 {{- $controller := .Values.controller -}}
 {{- $type := $controller.type -}}
 {{- $horizontal := include "alloy.autoscaling" . | fromYaml -}}
 {{- $budget := $controller.podDisruptionBudget -}}
-{{- if and $controller.volumeClaimTemplates (ne $type "statefulset") -}}
-  {{- fail (printf "controller.volumeClaimTemplates needs controller.type=statefulset, and it is %s: a claim per pod is a StatefulSet's; else mount one by controller.volumes.extra and alloy.mounts.extra" $type) -}}
-{{- end -}}
-{{- if and (eq $type "daemonset") (include "alloy.isScaled" .) -}}
-  {{- fail "controller.autoscaling.horizontal needs controller.type=statefulset or deployment: a DaemonSet has one pod on each node" -}}
+{{- /* A warning is not enough here: the user believes that claims keep the data, and would get a DaemonSet without them. */}}
+{{- if and (kindIs "map" $alloy.controller) $alloy.controller.volumeClaimTemplates (not $controller.volumeClaimTemplates) (not $alloy.alloy) -}}
+  {{- fail "alloy.controller has no effect, so no claim would hold the write-ahead logs: use controller. Write it beside `alloy:` and not below it:\n\nalloy:\n  clustering:\n    enabled: true\ncontroller:\n  type: statefulset\n  volumeClaimTemplates: ..." -}}
 {{- end -}}
 {{- if and (eq $type "daemonset") $budget.enabled -}}
   {{- fail "controller.podDisruptionBudget needs controller.type=statefulset or deployment: draining a node does not evict a DaemonSet's pod" -}}
 {{- end -}}
-{{- if not (or (kindIs "invalid" $budget.minAvailable) (kindIs "invalid" $budget.maxUnavailable)) -}}
+{{- if and (include "alloy.hasDisruptionBudget" .) $budget.minAvailable $budget.maxUnavailable -}}
   {{- fail "controller.podDisruptionBudget has minAvailable and maxUnavailable: Kubernetes takes one of them" -}}
 {{- end -}}
-{{- if $horizontal.enabled -}}
-  {{- if $horizontal.externalHPA -}}
-    {{- fail "controller.autoscaling.horizontal: `enabled` makes an autoscaler, `externalHPA` says that another one is there; set one of them" -}}
-  {{- end -}}
-  {{- if not (or $horizontal.targetCPUUtilizationPercentage $horizontal.targetMemoryUtilizationPercentage) -}}
-    {{- fail "controller.autoscaling.horizontal needs targetCPUUtilizationPercentage or targetMemoryUtilizationPercentage" -}}
-  {{- end -}}
+{{- if and $controller.autoscaling.horizontal.enabled $horizontal.externalHPA -}}
+  {{- fail "controller.autoscaling.horizontal: `enabled` makes an autoscaler, `externalHPA` says that another one is there; set one of them" -}}
+{{- end -}}
+{{- if include "alloy.hasAutoscaler" . -}}
   {{- if gt (int $horizontal.minReplicas) (int $horizontal.maxReplicas) -}}
     {{- fail "controller.autoscaling.horizontal: minReplicas is above maxReplicas" -}}
   {{- end -}}
-  {{- $requests := dig "requests" dict $alloy.resources -}}
   {{- range $name, $percent := dict "cpu" $horizontal.targetCPUUtilizationPercentage "memory" $horizontal.targetMemoryUtilizationPercentage -}}
-    {{- if and $percent (not (hasKey $requests $name)) -}}
+    {{- if and $percent (not (get ($alloy.resources.requests | default dict) $name)) -}}
       {{- fail (printf "controller.autoscaling.horizontal looks at %s in percent of the request: set alloy.resources.requests.%s" $name $name) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
-{{- if hasSuffix "grafana/alloy" .Values.image.repository -}}
-  {{- fail "image.repository=grafana/alloy is Grafana Alloy's image, another program with other arguments: leave it out, or name your own" -}}
-{{- end -}}
-{{- if and (not $alloy.configMap.create) (not $alloy.configMap.name) -}}
-  {{- fail "alloy.configMap.create=false needs alloy.configMap.name: the ConfigMap that is there" -}}
-{{- end -}}
-{{- if and (not $alloy.configMap.create) (or $alloy.configMap.content $alloy.configMap.files) -}}
-  {{- fail "alloy.configMap.create=false and alloy.configMap.content or .files: the ConfigMap that is there has its own content" -}}
-{{- end -}}
-{{- if and $alloy.configMap.create (hasKey $alloy.configMap.files ($alloy.configMap.key | default "config.alloy")) -}}
+{{- if and $alloy.configMap.create (hasKey $alloy.configMap.files (include "alloy.config-map.key" .)) -}}
   {{- fail "alloy.configMap.files has the name of the configuration itself: put its text into alloy.configMap.content" -}}
 {{- end -}}
 {{- if and $alloy.configMap.create $alloy.configMap.folder (not (include "alloy.files" . | fromYaml)) -}}
@@ -103,20 +41,92 @@
 {{- if and $alloy.storage.hostPath (ne $type "daemonset") -}}
   {{- fail (printf "alloy.storage.hostPath needs controller.type=daemonset, and it is %s: two pods on a node would use one folder" $type) -}}
 {{- end -}}
-{{- if and .Values.serviceMonitor.enabled (not (and .Values.service.enabled $alloy.enableHttpServerPort)) -}}
-  {{- fail "serviceMonitor needs service.enabled and alloy.enableHttpServerPort; podMonitor needs no Service" -}}
-{{- end -}}
-{{- if and .Values.podMonitor.enabled (not $alloy.enableHttpServerPort) -}}
+{{- if and (.Values.podMonitor).enabled (not $alloy.enableHttpServerPort) -}}
   {{- fail "podMonitor needs alloy.enableHttpServerPort" -}}
 {{- end -}}
-{{- if .Values.ingress.enabled -}}
-  {{- $ports := $alloy.enableHttpServerPort | ternary (list (int $alloy.listenPort)) list -}}
-  {{- range $alloy.extraPorts }}{{ $ports = append $ports (int .port) }}{{ end -}}
-  {{- if not (and .Values.service.enabled (has (int .Values.ingress.faroPort) $ports)) -}}
-    {{- fail (printf "ingress.faroPort=%v is no port of the Service: add it to alloy.extraPorts, or take alloy.listenPort" .Values.ingress.faroPort) -}}
+{{- if hasSuffix "-minimal" (include "alloy.image" .) -}}
+  {{- range list "loki.source.journal" "import.git" -}}
+    {{- if include "alloy.hasComponent" (list (include "alloy.configText" $) (regexQuoteMeta .)) -}}
+      {{- fail (printf "%s needs programs that the minimal image does not have: remove `-minimal` from image.tag" .) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
-{{- if and .Values.rbac.namespaces .Values.rbac.clusterRules -}}
-  {{- fail "rbac.clusterRules cannot be given in rbac.namespaces: leave one of them out" -}}
+{{- include "alloy.checkPod" . -}}
+{{- end }}
+
+{{- /* The API server or the kubelet would refuse these pods, with a message that does not name the values. */}}
+{{- define "alloy.checkPod" -}}
+{{- $security := include "alloy.security" . | fromYaml -}}
+{{- $agent := mergeOverwrite (deepCopy $security.pod) $security.agent -}}
+{{- if and $agent.runAsNonRoot (eq (toString $agent.runAsUser) "0") -}}
+  {{- fail "runAsUser: 0 contradicts runAsNonRoot: true: remove one of them from alloy.securityContext or global.podSecurityContext" -}}
 {{- end -}}
+{{- $volumes := list -}}
+{{- range include "alloy.volumes" . | fromYamlArray }}{{ $volumes = append $volumes .name }}{{ end -}}
+{{- range include "alloy.claims" . | fromYamlArray }}{{ $volumes = append $volumes .metadata.name }}{{ end -}}
+{{- range .Values.alloy.mounts.extra -}}
+  {{- if not (has .name $volumes) -}}
+    {{- fail (printf "alloy.mounts.extra names the volume %s, which does not exist: add it to controller.volumes.extra, or to controller.volumeClaimTemplates with controller.type=statefulset" .name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{- /* As a YAML list: all warnings. They are in the notes and, for tools that do not show these, in an annotation of the workload. */}}
+{{- define "alloy.warnings" -}}
+{{- $lines := print (include "alloy.keyWarnings" .) (include "alloy.valueWarnings" .) | splitList "\n" | compact -}}
+{{- range list "alloy.storage" "alloy.budget" "alloy.discovery" -}}
+  {{- $lines = concat $lines ((include . $ | fromYaml).warnings | default list) -}}
+{{- end -}}
+{{- toYaml $lines -}}
+{{- end }}
+
+{{- /* One line for each value that the chart ignores or replaces. */}}
+{{- define "alloy.valueWarnings" -}}
+{{- $alloy := .Values.alloy -}}
+{{- $controller := .Values.controller -}}
+{{- $horizontal := include "alloy.autoscaling" . | fromYaml -}}
+{{- $text := include "alloy.configText" . -}}
+{{- if include "alloy.namesGrafanasImage" . }}
+image.repository={{ .Values.image.repository }} is Grafana's program, which does not work with this chart. The pods use {{ include "alloy.image" . }} instead: set image.registry, image.repository and image.tag to your image.
+{{- else if regexMatch `:v1\.\d+\.\d+` (include "alloy.image" .) }}
+image.tag={{ .Values.image.tag }} looks like a version of Grafana's program. Unless your image has this tag, remove image.tag.
+{{- end }}
+{{- $security := include "alloy.security" . | fromYaml -}}
+{{- $agent := mergeOverwrite (deepCopy $security.pod) $security.agent -}}
+{{- if and $agent.runAsNonRoot (not $agent.runAsUser) (not (hasSuffix "-minimal" (include "alloy.image" .))) (not (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+runAsNonRoot without runAsUser works only if the platform assigns a user, because the image runs as root: set global.podSecurityContext.runAsUser, or use the minimal image.
+{{- end }}
+{{- if and $controller.volumeClaimTemplates (ne $controller.type "statefulset") }}
+controller.volumeClaimTemplates has no effect in a {{ include "alloy.kind" . }}: it needs controller.type=statefulset.
+{{- end }}
+{{- if and (eq $controller.type "daemonset") (include "alloy.isScaled" .) }}
+controller.autoscaling has no effect, because a DaemonSet has one pod on each node: it needs controller.type=statefulset or deployment.
+{{- else if and $horizontal.enabled (not (or $horizontal.targetCPUUtilizationPercentage $horizontal.targetMemoryUtilizationPercentage)) }}
+controller.autoscaling.horizontal needs targetCPUUtilizationPercentage or targetMemoryUtilizationPercentage; without them, Kubernetes aims at 80% of the CPU request.
+{{- end }}
+{{- if and (not $alloy.configMap.create) (or $alloy.configMap.content $alloy.configMap.files) }}
+alloy.configMap.content and .files have no effect, because the ConfigMap {{ include "alloy.configMap" . }} has its own content: set alloy.configMap.create=true to use them.
+{{- end }}
+{{- if and (regexMatch `env\(\s*"HOSTNAME"` $text) (not (include "alloy.hostnameIsNode" .)) (not (contains `"name":"HOSTNAME"` (toJson $alloy.extraEnv))) }}
+HOSTNAME is the pod's name in a {{ include "alloy.kind" . }}, and the node's name in Grafana's chart. For the node's name, read K8S_NODE_NAME in the configuration.
+{{- end }}
+{{- if and (include "alloy.hasComponent" (list $text `loki\.source\.podlogs`)) .Release.IsInstall (not (.Capabilities.APIVersions.Has "monitoring.grafana.com/v1alpha2")) }}
+loki.source.podlogs needs the CRD of PodLogs. If the cluster does not have it, apply podlogs-crd.yaml from the chart's folder.
+{{- end }}
+{{- if and .Values.serviceMonitor.enabled (not .Values.service.enabled) }}
+serviceMonitor has no effect without service.enabled; podMonitor needs no Service.
+{{- end }}
+{{- if .Values.ingress.enabled }}
+  {{- $ports := include "alloy.servesHttp" . | empty | ternary list (list (int $alloy.listenPort)) -}}
+  {{- range $alloy.extraPorts }}{{ $ports = append $ports (int .port) }}{{ end -}}
+  {{- if not (and .Values.service.enabled (has (int .Values.ingress.faroPort) $ports)) }}
+ingress.faroPort={{ .Values.ingress.faroPort }} is no port of the Service: add it to alloy.extraPorts, or take alloy.listenPort.
+  {{- end }}
+{{- end }}
+{{- if and .Values.networkPolicy.enabled (not (include "alloy.hasNetworkPolicy" .)) }}
+networkPolicy.flavor={{ .Values.networkPolicy.flavor }} creates no policy: use kubernetes.
+{{- end }}
+{{- if and .Values.rbac.namespaces .Values.rbac.clusterRules }}
+rbac.clusterRules has no effect with rbac.namespaces: leave one of them out.
+{{- end }}
 {{- end }}

@@ -2,16 +2,31 @@
 
 {{- define "alloy.args" -}}
 {{- $alloy := .Values.alloy -}}
+{{- $host := trimAll "[]" $alloy.listenAddr -}}
+{{- $host = contains ":" $host | ternary (printf "[%s]" $host) $host -}}
+{{- $service := include "alloy.clusterService" . -}}
+{{- $memberPort := include "alloy.memberPort" . | int -}}
 - run
-- {{ $alloy.configMap.folder | ternary "/etc/alloy" (printf "/etc/alloy/%s" ($alloy.configMap.key | default "config.alloy")) }}
-- --storage.path={{ $alloy.storagePath }}
-- --storage.max-size={{ (include "alloy.storage" . | fromYaml).budget }}
-- --server.http.listen-addr={{ contains ":" $alloy.listenAddr | ternary (printf "[%s]" $alloy.listenAddr) $alloy.listenAddr }}:{{ $alloy.listenPort }}
+- {{ $alloy.configMap.folder | ternary "/etc/alloy" (printf "/etc/alloy/%s" (include "alloy.config-map.key" .)) }}
+- --storage.path={{ (include "alloy.storage" . | fromYaml).path }}
+- --storage.max-size={{ (include "alloy.budget" . | fromYaml).size }}
+- --server.http.listen-addr={{ $host }}:{{ $alloy.listenPort }}
+{{- if ne ($alloy.uiPathPrefix | default "/") "/" }}
+- --server.http.ui-path-prefix={{ $alloy.uiPathPrefix }}
+{{- end }}
 {{- if $alloy.clustering.enabled }}
 - --cluster.enabled=true
-- --cluster.node-name=$({{ eq .Values.controller.type "daemonset" | ternary "K8S_NODE_NAME" "POD_NAME" }})
+- --cluster.node-name={{ include "alloy.memberName" . }}
+{{- if not (include "alloy.extraFlag" (list . "cluster.advertise-interfaces")) }}
 - --cluster.advertise-address=$(POD_IP)
-- --cluster.join-addresses={{ include "alloy.clusterService" . }}
+{{- end }}
+{{- if eq $memberPort (int $alloy.listenPort) }}
+- --cluster.join-addresses={{ $service }}
+{{- else }}
+{{- /* The second address finds the members that still use the HTTP port during an upgrade. */}}
+- --cluster.join-addresses={{ $service }},{{ $service }}:{{ $alloy.listenPort }}
+- --cluster.listen-addr={{ $host | default "0.0.0.0" }}:{{ $memberPort }}
+{{- end }}
 {{- with $alloy.clustering.name }}
 - --cluster.name={{ . }}
 {{- end }}
@@ -22,25 +37,46 @@
 {{- with $alloy.extraArgs }}
 {{ toYaml . }}
 {{- end }}
+{{- /* The chart has read the user's path, and may have added a folder for the pod. */}}
+{{- if include "alloy.extraFlag" (list . "storage.path") }}
+- --storage.path={{ (include "alloy.storage" . | fromYaml).path }}
+{{- end }}
 {{- end }}
 
+{{- /* "true" if HOSTNAME is the node's name. Elsewhere it stays the pod's name, because exporters use it as the label `instance`, which
+       must differ between two pods on one node. A configuration that compares it with the name of a node gets that. */}}
+{{- define "alloy.hostnameIsNode" -}}
+{{- if or (eq .Values.controller.type "daemonset") (regexMatch `(?i)node.*env\(\s*"HOSTNAME"` (include "alloy.configText" .)) }}true{{ end -}}
+{{- end }}
+
+{{- /* The chart's variables and the user's. Server-side apply refuses a name that appears twice, so the user's replace the chart's. */}}
 {{- define "alloy.env" -}}
+{{- $extra := .Values.alloy.extraEnv | default list -}}
+{{- $names := list -}}
+{{- range $extra }}{{ $names = append $names .name }}{{ end -}}
+{{- $own := list -}}
+{{- range include "alloy.ownEnv" . | fromYamlArray -}}
+  {{- if not (has .name $names) }}{{ $own = append $own . }}{{ end -}}
+{{- end -}}
+{{- concat $own $extra | toYaml -}}
+{{- end }}
+
+{{- define "alloy.ownEnv" -}}
 - name: K8S_NODE_NAME
   valueFrom:
     fieldRef:
       fieldPath: spec.nodeName
-{{- if eq .Values.controller.type "daemonset" }}
+{{- if include "alloy.hostnameIsNode" . }}
 - name: HOSTNAME
   valueFrom:
     fieldRef:
       fieldPath: spec.nodeName
-{{- /* Each agent is its node's own: discovery.kubernetes leaves what is on others to them. */}}
-{{- if not .Values.alloy.clustering.enabled }}
+{{- end }}
+{{- if eq (include "alloy.discovery" . | fromYaml).scope "node" }}
 - name: ALLOY_DISCOVERY_NODE
   valueFrom:
     fieldRef:
       fieldPath: spec.nodeName
-{{- end }}
 {{- end }}
 - name: POD_NAME
   valueFrom:
@@ -62,14 +98,25 @@
 - name: ALLOY_CLUSTER_LEAVE_TIMEOUT
   value: {{ max (sub $grace 15) (div $grace 2) }}s
 {{- end }}
-{{- with .Values.alloy.extraEnv }}
-{{ toYaml . }}
 {{- end }}
+
+{{- /* The resources. A default request gives way to a smaller limit. */}}
+{{- define "alloy.resources" -}}
+{{- $resources := pick .Values.alloy.resources "claims" "limits" "requests" | deepCopy -}}
+{{- range $name, $default := dict "cpu" "100m" "memory" "128Mi" -}}
+  {{- $limit := get ($resources.limits | default dict) $name -}}
+  {{- $isDefault := eq (get ($resources.requests | default dict) $name | toString) $default -}}
+  {{- if and $limit $isDefault (lt (include "alloy.quantity" $limit | float64) (include "alloy.quantity" $default | float64)) -}}
+    {{- $_ := set $resources.requests $name $limit -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $resources -}}
 {{- end }}
 
 {{- define "alloy.ports" -}}
 {{- $alloy := .Values.alloy -}}
-{{- if or $alloy.enableHttpServerPort $alloy.clustering.enabled }}
+{{- $memberPort := include "alloy.memberPort" . | int -}}
+{{- if or (include "alloy.servesHttp" .) $alloy.clustering.enabled }}
 - name: http-metrics
   containerPort: {{ $alloy.listenPort }}
   protocol: TCP
@@ -78,6 +125,12 @@
 - name: gossip
   containerPort: {{ $alloy.listenPort }}
   protocol: UDP
+{{- /* Only TCP is declared, for the reason in service-cluster.yaml. */}}
+{{- if ne $memberPort (int $alloy.listenPort) }}
+- name: members
+  containerPort: {{ $memberPort }}
+  protocol: TCP
+{{- end }}
 {{- end }}
 {{- range $alloy.extraPorts }}
 - name: {{ .name }}
@@ -113,7 +166,8 @@ envFrom: {{- toYaml . | nindent 2 }}
 {{- with include "alloy.ports" . | trim }}
 ports: {{- . | nindent 2 }}
 {{- end }}
-{{- if and $alloy.enableHttpServerPort $alloy.startupFailureThreshold }}
+{{- /* The kubelet cannot reach a server on loopback, and would restart the agent when this probe fails. */}}
+{{- if and $alloy.enableHttpServerPort $alloy.startupFailureThreshold (not (regexMatch `^(127\.|localhost$|\[?::1\]?$)` $alloy.listenAddr)) }}
 startupProbe:
   {{- include "alloy.readyProbe" . | nindent 2 }}
   periodSeconds: 5
@@ -132,10 +186,10 @@ livenessProbe: {{- toYaml . | nindent 2 }}
 {{- with $alloy.lifecycle }}
 lifecycle: {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with $alloy.resources }}
+{{- with include "alloy.resources" . | fromYaml }}
 resources: {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with $alloy.securityContext }}
+{{- with (include "alloy.security" . | fromYaml).agent }}
 securityContext: {{- toYaml . | nindent 2 }}
 {{- end }}
 volumeMounts: {{- include "alloy.mounts" . | nindent 2 }}

@@ -1,11 +1,12 @@
 {{/* What a ServiceMonitor and a PodMonitor say of the endpoint. */}}
 
 {{- define "alloy.monitorEndpoint" -}}
+{{- $top := index . 0 -}}
 {{- $monitor := index . 1 -}}
 - port: http-metrics
   path: /metrics
   honorLabels: true
-  scheme: {{ (index . 0).Values.alloy.listenScheme | lower }}
+  scheme: {{ $top.Values.alloy.listenScheme | lower }}
   {{- with $monitor.interval }}
   interval: {{ . }}
   {{- end }}
@@ -13,9 +14,9 @@
   tlsConfig: {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- with $monitor.relabelings }}
-  relabelings: {{- toYaml . | nindent 4 }}
+  relabelings: {{- include "alloy.expanded" (list $top .) | nindent 4 }}
   {{- end }}
   {{- with $monitor.metricRelabelings }}
-  metricRelabelings: {{- toYaml . | nindent 4 }}
+  metricRelabelings: {{- include "alloy.expanded" (list $top .) | nindent 4 }}
   {{- end }}
 {{- end }}

@@ -1,5 +1,13 @@
 {{/* Names, labels, the image. */}}
 
+{{- define "alloy.name" -}}
+{{- .Values.nameOverride | default .Chart.Name | trunc 63 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "alloy.chart" -}}
+{{- printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" -}}
+{{- end }}
+
 {{- define "alloy.fullname" -}}
 {{- $name := .Values.nameOverride | default .Chart.Name -}}
 {{- $full := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) -}}
@@ -23,13 +31,26 @@
 {{- .Values.alloy.configMap.name | default (include "alloy.fullname" .) -}}
 {{- end }}
 
+{{- define "alloy.config-map.key" -}}
+{{- .Values.alloy.configMap.key | default "config.alloy" -}}
+{{- end }}
+
+{{- /* Users' templates call these by the names that they have in Grafana's chart. */}}
+{{- define "alloy.serviceAccountName" }}{{ include "alloy.serviceAccount" . }}{{ end }}
+{{- define "alloy.config-map.name" }}{{ include "alloy.configMap" . }}{{ end }}
+
+{{- /* The name of a member, as a reference to a variable of its container. */}}
+{{- define "alloy.memberName" -}}
+$({{ eq .Values.controller.type "daemonset" | ternary "K8S_NODE_NAME" "POD_NAME" }})
+{{- end }}
+
 {{- define "alloy.kind" -}}
 {{- get (dict "statefulset" "StatefulSet" "deployment" "Deployment" "daemonset" "DaemonSet") .Values.controller.type -}}
 {{- end }}
 
 {{- /* What never changes: selectors and claims of a running release can't. */}}
 {{- define "alloy.selectorLabels" -}}
-app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name | trunc 63 | trimSuffix "-" }}
+app.kubernetes.io/name: {{ include "alloy.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
@@ -37,7 +58,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "alloy.selectorLabels" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+helm.sh/chart: {{ include "alloy.chart" . }}
 {{- end }}
 
 {{- /* The metadata of an object: (list $ "NAME" labels annotations). */}}
@@ -47,29 +68,23 @@ metadata:
   name: {{ index . 1 }}
   namespace: {{ include "alloy.namespace" $root }}
   labels:
-    {{- include "alloy.labels" $root | nindent 4 }}
-    {{- with index . 2 }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- mergeOverwrite (include "alloy.labels" $root | fromYaml) (index . 2 | default dict) | toYaml | nindent 4 }}
   {{- with index . 3 }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 {{- end }}
 
+{{- define "alloy.namesGrafanasImage" -}}
+{{- if hasSuffix "grafana/alloy" .Values.image.repository }}true{{ end -}}
+{{- end }}
+
 {{- define "alloy.image" -}}
-{{- with .Values.global.image.registry | default .Values.image.registry }}{{ . }}/{{ end -}}
-{{- .Values.image.repository }}
-{{- with .Values.image.digest }}@sha256:{{ trimPrefix "sha256:" . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end -}}
-{{- end }}
-
-{{- define "alloy.hasService" -}}
-{{- if and .Values.service.enabled (or .Values.alloy.enableHttpServerPort .Values.alloy.extraPorts) }}true{{ end -}}
-{{- end }}
-
-{{- define "alloy.autoscaling" -}}
-{{- mergeOverwrite (deepCopy .Values.controller.autoscaling.horizontal) (omit .Values.controller.autoscaling "horizontal" "vertical") | toYaml -}}
-{{- end }}
-
-{{- /* "true" if the number of pods is another's business. */}}
-{{- define "alloy.isScaled" -}}
-{{- $horizontal := include "alloy.autoscaling" . | fromYaml -}}
-{{- if or $horizontal.enabled $horizontal.externalHPA }}true{{ end -}}
+{{- $image := .Values.image -}}
+{{- /* Many values files are a copy of Grafana's defaults. Of its image, only a registry of the user's own is kept. */}}
+{{- if include "alloy.namesGrafanasImage" . -}}
+  {{- $image = dict "repository" "alloy" "registry" (regexReplaceAll `^(.*\.)?docker\.io$` ($image.registry | default "") "") -}}
+{{- end -}}
+{{- with .Values.global.image.registry | default $image.registry }}{{ . }}/{{ end -}}
+{{- $image.repository }}
+{{- with $image.digest }}@sha256:{{ trimPrefix "sha256:" . }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end -}}
 {{- end }}

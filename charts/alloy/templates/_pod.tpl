@@ -1,31 +1,25 @@
 {{/* The pod, the same for all three kinds of workload. */}}
 
-{{- define "alloy.podSecurityContext" -}}
-{{- $context := deepCopy (.Values.global.podSecurityContext | default dict) -}}
-{{- if and (include "alloy.readsNodeLogs" .) (eq (int64 $context.runAsUser) 65532) -}}
-  {{- $_ := set $context "runAsNonRoot" false -}}
-  {{- $_ := set $context "runAsUser" 0 -}}
-  {{- $_ := set $context "runAsGroup" 0 -}}
-{{- end -}}
-{{- toYaml $context -}}
-{{- end }}
-
-{{- define "alloy.spread" -}}
+{{- define "alloy.placement" -}}
 {{- $hard := eq .Values.controller.spread "hard" -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "alloy.selectorLabels" . | fromYaml)) -}}
-{{- if .Values.controller.affinity }}
-affinity: {{- toYaml .Values.controller.affinity | nindent 2 }}
-{{- else if eq .Values.controller.spread "none" }}
-{{- else if $hard }}
-affinity:
-  podAntiAffinity:
-    requiredDuringSchedulingIgnoredDuringExecution:
-      {{- toYaml (list $term) | nindent 6 }}
-{{- else if ne .Values.controller.type "daemonset" }}
-affinity:
-  podAntiAffinity:
-    preferredDuringSchedulingIgnoredDuringExecution:
-      {{- toYaml (list (dict "weight" 100 "podAffinityTerm" $term)) | nindent 6 }}
+{{- $affinity := deepCopy (.Values.controller.affinity | default dict) -}}
+{{- if or $affinity (eq .Values.controller.spread "none") -}}
+{{- else if $hard -}}
+  {{- $_ := set $affinity "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term)) -}}
+{{- else if ne .Values.controller.type "daemonset" -}}
+  {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term))) -}}
+{{- end -}}
+{{- $tolerations := .Values.controller.tolerations | default list -}}
+{{- if (include "alloy.discovery" . | fromYaml).addsToleration -}}
+  {{- $tolerations = append $tolerations (dict "operator" "Exists") -}}
+  {{- $_ := mergeOverwrite $affinity (include "alloy.realLinuxNodes" . | fromYaml) -}}
+{{- end -}}
+{{- with $tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with $affinity }}
+affinity: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- if .Values.controller.topologySpreadConstraints }}
 topologySpreadConstraints: {{- toYaml .Values.controller.topologySpreadConstraints | nindent 2 }}
@@ -40,6 +34,7 @@ topologySpreadConstraints:
 
 {{- define "alloy.pod" -}}
 {{- $controller := .Values.controller -}}
+{{- $security := include "alloy.security" . | fromYaml -}}
 {{- $annotations := deepCopy $controller.podAnnotations -}}
 {{- if and (not .Values.configReloader.enabled) .Values.alloy.configMap.create -}}
   {{- $_ := set $annotations "checksum/config" (include "alloy.files" . | sha256sum) -}}
@@ -48,12 +43,11 @@ metadata:
   annotations:
     {{- merge (dict "kubectl.kubernetes.io/default-container" "alloy") $annotations | toYaml | nindent 4 }}
   labels:
-    {{- include "alloy.selectorLabels" . | nindent 4 }}
-    {{- with $controller.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- merge (include "alloy.selectorLabels" . | fromYaml) ($controller.podLabels | default dict) | toYaml | nindent 4 }}
 spec:
   serviceAccountName: {{ include "alloy.serviceAccount" . }}
   automountServiceAccountToken: {{ include "alloy.hasToken" . }}
-  {{- with include "alloy.podSecurityContext" . | fromYaml }}
+  {{- with $security.pod }}
   securityContext: {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- with .Values.global.image.pullSecrets | default .Values.image.pullSecrets }}
@@ -75,20 +69,17 @@ spec:
   {{- with .Values.alloy.hostAliases }}
   hostAliases: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with $controller.initContainers }}
+  {{- with $security.initContainers }}
   initContainers: {{- toYaml . | nindent 4 }}
   {{- end }}
   containers:
     - {{ include "alloy.container" . | nindent 6 | trim }}
-    {{- with $controller.extraContainers }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with $security.extraContainers }}{{ toYaml . | nindent 4 }}{{ end }}
   volumes: {{- include "alloy.volumes" . | nindent 4 }}
   {{- with $controller.nodeSelector }}
   nodeSelector: {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- with $controller.tolerations }}
-  tolerations: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- with include "alloy.spread" . | trim }}
+  {{- with include "alloy.placement" . | trim }}
   {{- . | nindent 2 }}
   {{- end }}
 {{- end }}

@@ -1,19 +1,27 @@
 {{/* Rights at the Kubernetes API. */}}
 
-{{- /* As YAML: `rules`, `clusterRules`. Least rights: only what the components that are used read, and nothing without one. If the chart
-cannot see the configuration, and `rbac.components` does not name its components, it may use all of them. */}}
-{{- define "alloy.rules" -}}
-{{- $text := .Values.alloy.configMap.create | ternary (include "alloy.files" . | fromYaml | values | join "\n") "" -}}
-{{- $unseen := not (or .Values.alloy.configMap.create .Values.rbac.components) -}}
+{{- /* As YAML: `rules`, `clusterRules`. The role has what the components of the configuration read, and nothing without one. If the chart
+cannot see the whole configuration, or a sidecar shares the account, it has what all components read, unless `rbac.components` names them. */}}
+{{- define "alloy.neededRules" -}}
+{{- $text := include "alloy.configText" . -}}
+{{- $named := .Values.rbac.components | default list -}}
+{{- $unseen := and (not $named) (include "alloy.hasUnseenConfig" .) -}}
+{{- $sidecars := and (not $named) .Values.controller.extraContainers -}}
+{{- /* For each component that may be used: whether the chart sees all its arguments. */}}
 {{- $used := dict -}}
 {{- range list "discovery.kubernetes" "loki.source.kubernetes" "loki.source.kubernetes_events" "loki.source.podlogs" "otelcol.exporter.loadbalancing" "otelcol.processor.k8sattributes" "otelcol.processor.resourcedetection" "prometheus.operator.podmonitors" "prometheus.operator.probes" "prometheus.operator.scrapeconfigs" "prometheus.operator.servicemonitors" "remote.kubernetes.configmap" "remote.kubernetes.secret" -}}
-  {{- if or $unseen (has . $.Values.rbac.components) (regexMatch (printf `(?m)^\s*%s\s+"` (replace "." `\.` .)) $text) }}{{ $_ := set $used . true }}{{ end -}}
+  {{- if or $unseen (has . $named) (and $sidecars (ne . "remote.kubernetes.secret")) }}{{ $_ := set $used . false -}}
+  {{- else if include "alloy.hasComponent" (list $text (regexQuoteMeta .)) }}{{ $_ := set $used . true -}}
+  {{- end -}}
+{{- end -}}
+{{- /* A ScrapeConfig can discover with any role, and so can a role that an expression computes. */}}
+{{- if or (hasKey $used "prometheus.operator.scrapeconfigs") (and (hasKey $used "discovery.kubernetes") (regexMatch `\brole\s*=\s*([^"\s]|"[^"]*"\s*\+)` $text)) -}}
+  {{- $_ := set $used "discovery.kubernetes" false -}}
 {{- end -}}
 {{- $core := list -}}{{- $gets := list -}}{{- $rules := list -}}{{- $clusterRules := list -}}
 {{- $read := list "get" "list" "watch" -}}
 {{- if hasKey $used "discovery.kubernetes" -}}
-  {{- /* Of a configuration that is not here, roles cannot be told apart. */}}
-  {{- $known := not (or $unseen (has "discovery.kubernetes" .Values.rbac.components)) -}}
+  {{- $known := get $used "discovery.kubernetes" -}}
   {{- range $role, $resources := dict "pod" "pods" "service" "services" "endpoints" "endpoints services pods" "endpointslice" "services pods" -}}
     {{- if or (not $known) (regexMatch (printf `role\s*=\s*"%s"` $role) $text) }}{{ $core = concat $core (splitList " " $resources) }}{{ end -}}
   {{- end -}}
@@ -22,14 +30,10 @@ cannot see the configuration, and `rbac.components` does not name its components
       {{- $rules = append $rules (dict "apiGroups" (list $group) "resources" (list (eq $role "ingress" | ternary "ingresses" "endpointslices")) "verbs" $read) -}}
     {{- end -}}
   {{- end -}}
-  {{- if or (not $known) (regexMatch `role\s*=\s*"node"|node\s*=\s*true` $text) -}}
+  {{- if or (not $known) (regexMatch `role\s*=\s*"node"|attach_metadata\s*\{[^}]*node` $text) -}}
     {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" $read) -}}
   {{- end -}}
-  {{- if or (not $known) (regexMatch `role\s*=\s*"node"` $text) -}}
-    {{- /* What is scraped at a node is its kubelet, which asks whether it may be read. */}}
-    {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes/metrics") "verbs" (list "get")) -}}
-  {{- end -}}
-  {{- if or (not $known) (regexMatch `namespace\s*=\s*true` $text) }}{{ $core = append $core "namespaces" }}{{ end -}}
+  {{- if or (not $known) (regexMatch `attach_metadata\s*\{[^}]*namespace` $text) }}{{ $core = append $core "namespaces" }}{{ end -}}
 {{- end -}}
 {{- if hasKey $used "loki.source.kubernetes" -}}{{- $core = append $core "pods" -}}{{- $gets = append $gets "pods/log" -}}{{- end -}}
 {{- if hasKey $used "loki.source.kubernetes_events" -}}{{- $core = append $core "events" -}}{{- end -}}
@@ -44,10 +48,10 @@ cannot see the configuration, and `rbac.components` does not name its components
   {{- $rules = append $rules (dict "apiGroups" (list "batch") "resources" (list "jobs") "verbs" $read) -}}
   {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" $read) -}}
 {{- end -}}
-{{- if and (hasKey $used "otelcol.processor.resourcedetection") (or (not $text) (contains "kubernetes_node" $text)) -}}
+{{- if and (hasKey $used "otelcol.processor.resourcedetection") (or (not (get $used "otelcol.processor.resourcedetection")) (contains "kubernetes_node" $text)) -}}
   {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" (list "get")) -}}
 {{- end -}}
-{{- if and (hasKey $used "otelcol.exporter.loadbalancing") (or (not $text) (regexMatch `resolver\s*\{\s*kubernetes\b` $text)) -}}
+{{- if and (hasKey $used "otelcol.exporter.loadbalancing") (or (not (get $used "otelcol.exporter.loadbalancing")) (regexMatch `resolver\s*\{\s*kubernetes\b` $text)) -}}
   {{- $rules = append $rules (dict "apiGroups" (list "discovery.k8s.io") "resources" (list "endpointslices") "verbs" $read) -}}
 {{- end -}}
 {{- $operator := list -}}
@@ -66,20 +70,41 @@ cannot see the configuration, and `rbac.components` does not name its components
   {{- end -}}
   {{- /* A monitor may ask for the labels of nodes (attachMetadata), and name Secrets. */}}
   {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" $read) -}}
-  {{- if or $unseen $.Values.rbac.secrets }}{{ $gets = concat $gets (list "secrets" "configmaps") }}{{ end -}}
+  {{- $hasMonitors := or $unseen (include "alloy.hasComponent" (list (printf `%s %s"` $text (join `" ` $named)) `prometheus\.operator\.\w+`)) -}}
+  {{- if kindIs "invalid" $.Values.rbac.secrets | ternary $hasMonitors $.Values.rbac.secrets }}{{ $gets = concat $gets (list "secrets" "configmaps") }}{{ end -}}
 {{- end -}}
 {{- range $name := list "secret" "configmap" -}}
   {{- if hasKey $used (printf "remote.kubernetes.%s" $name) }}{{ $gets = append $gets (printf "%ss" $name) }}{{ end -}}
 {{- end -}}
-{{- /* The API server's own metrics, for those who may scrape it: with what was discovered, or with the pod's token. */}}
-{{- $discovers := or (hasKey $used "discovery.kubernetes") $operator -}}
-{{- $scrapes := or $operator (has "discovery.kubernetes" .Values.rbac.components) (regexMatch `(?m)^\s*prometheus\.scrape\s+"` $text) -}}
-{{- if or (and $discovers $scrapes) (contains "/var/run/secrets/kubernetes.io/serviceaccount/token" $text) -}}
+{{- if $sidecars }}{{ $core = append $core "configmaps" }}{{ end -}}
+{{- /* The API server and the kubelets ask whether their metrics may be read, with the token that a monitor or a scrape sends. */}}
+{{- if or $operator (has "discovery.kubernetes" $named) (contains "/run/secrets/kubernetes.io" $text) (regexMatch `role\s*=\s*"node"` $text)
+  (and (hasKey $used "discovery.kubernetes") (include "alloy.hasComponent" (list $text `prometheus\.scrape`))) -}}
+  {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes/metrics") "verbs" (list "get")) -}}
   {{- $clusterRules = append $clusterRules (dict "nonResourceURLs" (list "/metrics") "verbs" (list "get")) -}}
+{{- end -}}
+{{- /* A proxy gives access to the whole kubelet or pod, so it is granted only if the configuration has its path. */}}
+{{- if regexMatch `/api/v1/nodes/.*/proxy` $text -}}
+  {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes/proxy") "verbs" (list "get")) -}}
 {{- end -}}
 {{- with $core }}{{ $rules = append $rules (dict "apiGroups" (list "") "resources" (uniq . | sortAlpha) "verbs" $read) }}{{ end -}}
 {{- with $gets }}{{ $rules = append $rules (dict "apiGroups" (list "") "resources" (uniq .) "verbs" (list "get")) }}{{ end -}}
-{{- if not (kindIs "invalid" .Values.rbac.rules) }}{{ $rules = .Values.rbac.rules }}{{ end -}}
-{{- if not (kindIs "invalid" .Values.rbac.clusterRules) }}{{ $clusterRules = .Values.rbac.clusterRules }}{{ end -}}
 {{- toYaml (dict "rules" (uniq $rules) "clusterRules" (uniq $clusterRules)) -}}
+{{- end }}
+
+{{- /* The needed rules, or the user's in their place. */}}
+{{- define "alloy.rules" -}}
+{{- $rules := include "alloy.neededRules" . | fromYaml -}}
+{{- range $kind, $given := pick .Values.rbac "rules" "clusterRules" -}}
+  {{- if not (kindIs "invalid" $given) }}{{ $_ := set $rules $kind (uniq $given) }}{{ end -}}
+{{- end -}}
+{{- toYaml $rules -}}
+{{- end }}
+
+{{- /* The pod needs its token also if its rights come from a role that the chart does not create. */}}
+{{- define "alloy.hasToken" -}}
+{{- $needed := include "alloy.neededRules" . | fromYaml -}}
+{{- $isUsed := or $needed.rules $needed.clusterRules .Values.rbac.rules .Values.rbac.clusterRules .Values.controller.initContainers -}}
+{{- $given := .Values.serviceAccount.automountServiceAccountToken -}}
+{{- kindIs "invalid" $given | ternary (not (empty $isUsed)) $given -}}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- if .Values.alloy.configMap.create }}
 apiVersion: v1
 kind: ConfigMap

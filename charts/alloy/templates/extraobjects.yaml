@@ -1,4 +1,5 @@
-{{- range .Values.extraObjects }}
+{{- include "alloy.normalize" . }}
+{{- range .Values.extraObjects | default list | compact }}
 ---
 {{ tpl (kindIs "string" . | ternary . (toYaml .)) $ }}
 {{- end }}

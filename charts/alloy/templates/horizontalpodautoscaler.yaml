@@ -1,5 +1,6 @@
+{{- include "alloy.normalize" . }}
 {{- $horizontal := include "alloy.autoscaling" . | fromYaml }}
-{{- if and $horizontal.enabled (not $horizontal.externalHPA) }}
+{{- if include "alloy.hasAutoscaler" . }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 {{ include "alloy.metadata" (list . (include "alloy.fullname" .) nil nil) }}
@@ -10,7 +11,9 @@ spec:
     name: {{ include "alloy.fullname" . }}
   minReplicas: {{ $horizontal.minReplicas }}
   maxReplicas: {{ $horizontal.maxReplicas }}
+  {{- if or $horizontal.targetMemoryUtilizationPercentage $horizontal.targetCPUUtilizationPercentage }}
   metrics:
+  {{- end }}
     {{- /* The API server sorts memory to the front: another order would look like drift. */}}
     {{- with $horizontal.targetMemoryUtilizationPercentage }}
     - type: Resource

@@ -1,4 +1,5 @@
-{{- $ingress := .Values.ingress }}
+{{- include "alloy.normalize" . }}
+{{- $ingress := include "alloy.expanded" (list . .Values.ingress) | fromYaml }}
 {{- if $ingress.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -1,35 +1,41 @@
+{{- include "alloy.normalize" . }}
 {{- $policy := .Values.networkPolicy }}
-{{- if $policy.enabled }}
+{{- if include "alloy.hasNetworkPolicy" . }}
+{{- $types := $policy.policyTypes | default (empty $policy.egress | ternary (list "Ingress") (list "Ingress" "Egress")) }}
+{{- $selector := dict "matchLabels" (include "alloy.selectorLabels" . | fromYaml) }}
+{{- $ingress := $policy.ingress }}
+{{- $egress := $policy.egress }}
+{{- if kindIs "invalid" $ingress }}
+  {{- $open := list (dict "port" (int .Values.alloy.listenPort) "protocol" "TCP") }}
+  {{- range .Values.alloy.extraPorts }}
+    {{- $open = append $open (dict "port" (int .targetPort) "protocol" (.protocol | default "TCP")) }}
+  {{- end }}
+  {{- range .Values.controller.extraContainers }}{{ range .ports }}
+    {{- $open = append $open (dict "port" .containerPort "protocol" (.protocol | default "TCP")) }}
+  {{- end }}{{ end }}
+  {{- $ingress = list (dict "ports" $open) }}
+{{- end }}
+{{- if .Values.alloy.clustering.enabled }}
+  {{- /* Members always reach each other: Grafana's agent needs no UDP, so rules that were written for it have none. The HTTP port is
+         included for the upgrade in which members move from it to their own port. */}}
+  {{- $ports := list }}
+  {{- range list (include "alloy.memberPort" . | int) (int .Values.alloy.listenPort) | uniq }}
+    {{- $ports = concat $ports (list (dict "port" . "protocol" "TCP") (dict "port" . "protocol" "UDP")) }}
+  {{- end }}
+  {{- $members := list (dict "podSelector" $selector) }}
+  {{- if not (has dict $ingress) }}{{ $ingress = append $ingress (dict "from" $members "ports" $ports) }}{{ end }}
+  {{- if not (has dict $egress) }}{{ $egress = append $egress (dict "to" $members "ports" $ports) }}{{ end }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "alloy.metadata" (list . (include "alloy.fullname" .) nil nil) }}
 spec:
-  podSelector:
-    matchLabels: {{- include "alloy.selectorLabels" . | nindent 6 }}
-  policyTypes: {{- toYaml $policy.policyTypes | nindent 4 }}
-  {{- if has "Ingress" $policy.policyTypes }}
-  {{- if kindIs "invalid" $policy.ingress }}
-  ingress:
-    - ports:
-        - port: {{ .Values.alloy.listenPort }}
-          protocol: TCP
-        {{- range .Values.alloy.extraPorts }}
-        - port: {{ .targetPort }}
-          protocol: {{ .protocol | default "TCP" }}
-        {{- end }}
-    {{- if .Values.alloy.clustering.enabled }}
-    - from:
-        - podSelector:
-            matchLabels: {{- include "alloy.selectorLabels" . | nindent 14 }}
-      ports:
-        - port: {{ .Values.alloy.listenPort }}
-          protocol: UDP
-    {{- end }}
-  {{- else }}
-  ingress: {{- toYaml $policy.ingress | nindent 4 }}
+  podSelector: {{- toYaml $selector | nindent 4 }}
+  policyTypes: {{- toYaml $types | nindent 4 }}
+  {{- if has "Ingress" $types }}
+  ingress: {{- toYaml $ingress | nindent 4 }}
   {{- end }}
-  {{- end }}
-  {{- if has "Egress" $policy.policyTypes }}
-  egress: {{- toYaml $policy.egress | nindent 4 }}
+  {{- if has "Egress" $types }}
+  egress: {{- toYaml $egress | nindent 4 }}
   {{- end }}
 {{- end }}

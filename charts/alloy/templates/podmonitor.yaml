@@ -1,4 +1,5 @@
-{{- if .Values.podMonitor.enabled }}
+{{- include "alloy.normalize" . }}
+{{- if (.Values.podMonitor).enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 {{ include "alloy.metadata" (list . (include "alloy.fullname" .) .Values.podMonitor.additionalLabels nil) }}

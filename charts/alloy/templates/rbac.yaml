@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- $rules := include "alloy.rules" . | fromYaml }}
 {{- $name := include "alloy.fullname" . }}
 {{- if .Values.rbac.create }}

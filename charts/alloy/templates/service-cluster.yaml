@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- /* Headless: peers find each other by it before they are ready, and pods of a StatefulSet have names in it. */}}
 {{- if or .Values.alloy.clustering.enabled (eq .Values.controller.type "statefulset") }}
 apiVersion: v1
@@ -21,6 +22,14 @@ spec:
       port: {{ .Values.alloy.listenPort }}
       targetPort: {{ .Values.alloy.listenPort }}
       protocol: UDP
+    {{- /* Helm 3 merges ports by number, so an upgrade that moved the UDP port would also remove the TCP port. */}}
+    {{- $memberPort := include "alloy.memberPort" . | int }}
+    {{- if ne $memberPort (int .Values.alloy.listenPort) }}
+    - name: members
+      port: {{ $memberPort }}
+      targetPort: {{ $memberPort }}
+      protocol: TCP
+    {{- end }}
     {{- end }}
     {{- range .Values.alloy.extraPorts }}
     - name: {{ .name }}

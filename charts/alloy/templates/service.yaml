@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- $service := .Values.service }}
 {{- if include "alloy.hasService" . }}
 {{- $isNodePort := eq $service.type "NodePort" }}
@@ -15,12 +16,12 @@ spec:
   {{- end }}
   selector: {{- include "alloy.selectorLabels" . | nindent 4 }}
   ports:
-    {{- if .Values.alloy.enableHttpServerPort }}
+    {{- if include "alloy.servesHttp" . }}
     - name: http-metrics
       port: {{ .Values.alloy.listenPort }}
       targetPort: {{ .Values.alloy.listenPort }}
       protocol: TCP
-      {{- if $isNodePort }}
+      {{- if and $isNodePort $service.nodePort }}
       nodePort: {{ $service.nodePort }}
       {{- end }}
     {{- end }}

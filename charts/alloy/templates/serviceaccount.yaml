@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount

@@ -1,4 +1,5 @@
-{{- if .Values.serviceMonitor.enabled }}
+{{- include "alloy.normalize" . }}
+{{- if and .Values.serviceMonitor.enabled .Values.service.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 {{ include "alloy.metadata" (list . (include "alloy.fullname" .) .Values.serviceMonitor.additionalLabels nil) }}

@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- $vertical := .Values.controller.autoscaling.vertical }}
 {{- if $vertical.enabled }}
 apiVersion: autoscaling.k8s.io/v1

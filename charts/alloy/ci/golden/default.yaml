@@ -6,10 +6,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 data:
   "config.alloy": |2
@@ -25,12 +25,12 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
-    app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.2.0
     app.kubernetes.io/component: http
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: alloy-0.2.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -50,10 +50,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 automountServiceAccountToken: false
 ---
@@ -99,10 +99,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 spec:
   minReadySeconds: 10
@@ -116,8 +116,8 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: alloy
       labels:
-        app.kubernetes.io/name: alloy
         app.kubernetes.io/instance: r
+        app.kubernetes.io/name: alloy
     spec:
       serviceAccountName: r-alloy
       automountServiceAccountToken: false
@@ -148,10 +148,6 @@ spec:
                 fieldRef:
                   fieldPath: spec.nodeName
             - name: HOSTNAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: spec.nodeName
-            - name: ALLOY_DISCOVERY_NODE
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName

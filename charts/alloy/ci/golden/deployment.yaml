@@ -6,10 +6,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 data:
   "config.alloy": |2
@@ -25,12 +25,12 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
-    app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.2.0
     app.kubernetes.io/component: http
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: alloy-0.2.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -50,10 +50,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 automountServiceAccountToken: false
 ---
@@ -99,10 +99,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 spec:
   replicas: 1
@@ -117,8 +117,8 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: alloy
       labels:
-        app.kubernetes.io/name: alloy
         app.kubernetes.io/instance: r
+        app.kubernetes.io/name: alloy
     spec:
       serviceAccountName: r-alloy
       automountServiceAccountToken: false
@@ -205,13 +205,13 @@ spec:
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - podAffinityTerm:
-                labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/instance: r
-                    app.kubernetes.io/name: alloy
-                topologyKey: kubernetes.io/hostname
-              weight: 100
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: r
+                  app.kubernetes.io/name: alloy
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone

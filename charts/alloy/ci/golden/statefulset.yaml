@@ -6,10 +6,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 data:
   "config.alloy": |2
@@ -25,10 +25,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 spec:
   selector:
@@ -44,12 +44,12 @@ metadata:
   name: r-alloy-cluster
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
-    app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.2.0
     app.kubernetes.io/component: cluster
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: alloy-0.2.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -73,12 +73,12 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
-    app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
-    app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: alloy-0.2.0
     app.kubernetes.io/component: http
+    app.kubernetes.io/instance: r
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: alloy-0.2.0
 spec:
   type: ClusterIP
   internalTrafficPolicy: Cluster
@@ -98,10 +98,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 automountServiceAccountToken: false
 ---
@@ -147,10 +147,10 @@ metadata:
   name: r-alloy
   namespace: monitoring
   labels:
-    app.kubernetes.io/name: alloy
     app.kubernetes.io/instance: r
-    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: alloy
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: alloy-0.2.0
 spec:
   replicas: 3
@@ -167,8 +167,8 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: alloy
       labels:
-        app.kubernetes.io/name: alloy
         app.kubernetes.io/instance: r
+        app.kubernetes.io/name: alloy
     spec:
       serviceAccountName: r-alloy
       automountServiceAccountToken: false
@@ -266,13 +266,13 @@ spec:
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
-            - podAffinityTerm:
-                labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/instance: r
-                    app.kubernetes.io/name: alloy
-                topologyKey: kubernetes.io/hostname
-              weight: 100
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: r
+                  app.kubernetes.io/name: alloy
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone

@@ -1,3 +1,4 @@
+{{- include "alloy.normalize" . }}
 {{- if and .Values.service.enabled .Values.alloy.enableHttpServerPort }}
 apiVersion: v1
 kind: Pod

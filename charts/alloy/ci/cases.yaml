@@ -1,0 +1,220 @@
+# Values as people write them for Grafana's chart, and what .ci/chart_cases.py expects of each rendering. `content` stands for
+# alloy.configMap.content. A case without `warns` must have no warning.
+- name: a claim above storagePath holds the log
+  values:
+    alloy: { storagePath: /var/lib/alloy/data, mounts: { extra: [{ name: wal, mountPath: /var/lib/alloy/ }] } }
+    controller: &claimed
+      type: statefulset
+      volumeClaimTemplates: [&wal { metadata: { name: wal }, spec: &spec { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } } } }]
+  is: { data: "claim wal/data", budget: 80%, uid: 65532 }
+- name: a claim at Grafana's default path holds the log
+  values: { alloy: { mounts: { extra: [{ name: wal, mountPath: /tmp/alloy }] } }, controller: *claimed }
+  is: { data: claim wal, budget: 80% }
+- name: a claim at /tmp holds the log, and one pod runs at a time
+  values:
+    alloy: { mounts: { extra: [{ name: tmp, mountPath: /tmp }] } }
+    controller: { type: deployment, volumes: { extra: [{ name: tmp, persistentVolumeClaim: { claimName: ours } }] } }
+  is: { data: claim ours/alloy, surge: 0 }
+- name: the last --storage.path decides
+  values: { alloy: { extraArgs: [--storage.path, /data/a], mounts: { extra: [{ name: wal, mountPath: /data }] } }, controller: *claimed }
+  is: { data: claim wal/a }
+- name: a path that only begins like the mount is not on the claim
+  values: { alloy: { storagePath: /database, mounts: { extra: [{ name: wal, mountPath: /data }] } }, controller: *claimed }
+  is: { data: emptyDir }
+  warns: [set alloy.storagePath=/data.]
+- name: each agent of a DaemonSet has its folder on a shared claim
+  values:
+    alloy: &aboveData { storagePath: /data/alloy, mounts: { extra: [{ name: data, mountPath: /data }] } }
+    controller: { volumes: &shared { extra: [{ name: data, persistentVolumeClaim: { claimName: ours } }] } }
+  is: { data: claim ours/alloy/$(K8S_NODE_NAME) }
+- name: the pods of a Deployment do not share a folder
+  values: { alloy: *aboveData, controller: { type: deployment, replicas: 2, volumes: *shared } }
+  is: { data: emptyDir }
+  warns: [cannot share it]
+- name: a hostPath above storagePath holds the log, as root
+  values: { alloy: *aboveData, controller: { volumes: &disk { extra: [{ name: data, hostPath: { path: /mnt } }] } } }
+  is: { data: node /mnt/alloy, budget: 4GiB, uid: 0, added: [DAC_OVERRIDE] }
+- name: the node's /var/lib is not taken for the default path
+  values: { alloy: { mounts: { extra: [{ name: data, mountPath: /var/lib, readOnly: true }] } }, controller: { volumes: *disk } }
+  is: { data: emptyDir, path: /alloy-data }
+
+# Releases of the chart 0.1.0 have their data in these places.
+- name: an upgrade finds the positions of the node's logs
+  values: { alloy: { mounts: { varlog: true } } }
+  is: { data: node /var/lib/alloy/monitoring-r-alloy, uid: 0, added: [DAC_OVERRIDE] }
+- name: an upgrade with the former defaults as values finds them too
+  values:
+    global: { podSecurityContext: { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532 } }
+    alloy: { mounts: { varlog: true }, securityContext: { capabilities: { drop: [ALL] } } }
+  is: { data: node /var/lib/alloy/monitoring-r-alloy, uid: 0, added: [] }
+- name: an upgrade keeps the node's folder beside a volume above storagePath
+  values: { alloy: { storagePath: /data/alloy, mounts: { varlog: true, extra: [{ name: data, mountPath: /data }] } }, controller: { volumes: *disk } }
+  is: { data: node /var/lib/alloy/monitoring-r-alloy }
+  warns: [set alloy.storagePath=/data.]
+- name: an upgrade keeps the claim without a mount
+  values:
+    alloy: { mounts: { extra: [{ name: wal, mountPath: /tmp/alloy }] } }
+    controller: { type: statefulset, volumeClaimTemplates: [*wal, { metadata: { name: a }, spec: *spec }, { metadata: { name: b }, spec: *spec }] }
+  is: { data: claim a }
+  warns: [The volume wal does not hold, b of controller.volumeClaimTemplates is mounted nowhere]
+- name: root can read what uid 65532 has stored
+  values:
+    alloy: { securityContext: { capabilities: { drop: [ALL] } }, mounts: { extra: [{ name: data, mountPath: /host, readOnly: true }] } }
+    controller: { <<: *claimed, volumes: *disk }
+  is: { data: claim wal, uid: 0, added: [DAC_OVERRIDE] }
+
+- name: the budget follows the limit of the emptyDir
+  values: { alloy: { storage: { emptyDirSizeLimit: 1Gi } } }
+  is: { budget: 819MiB }
+- name: the budget follows an own emptyDir in memory
+  values:
+    alloy: { storage: { maxSize: 50% }, resources: { limits: { memory: 1Gi } }, mounts: { extra: [{ name: storage, mountPath: /tmp/alloy }] } }
+    controller: { volumes: { extra: [{ name: storage, emptyDir: { medium: Memory, sizeLimit: 2G } }] } }
+  is: { budget: 256MiB }
+- name: the agent starts within a tiny limit of ephemeral storage
+  content: 'otelcol.exporter.otlp "a" { }'
+  values: { alloy: { resources: { limits: { ephemeral-storage: 200Mi } } } }
+  is: { budget: 240MiB }
+  warns: [has room for 200MiB]
+
+- name: root has the container runtime's capabilities
+  values: { alloy: { securityContext: { runAsUser: 0 } } }
+  is: { uid: 0, dropped: [] }
+- name: root for the whole pod
+  values: { global: { podSecurityContext: { runAsUser: 0 } } }
+  is: { uid: 0 }
+- name: privileged
+  values: { alloy: { securityContext: { privileged: true } } }
+  is: { uid: 0, dropped: [] }
+- name: an init container prepares the claim as the user of its image
+  values:
+    controller: { <<: *claimed, initContainers: [{ name: chown, image: busybox, volumeMounts: [{ name: wal, mountPath: /data }] }] }
+  is: { uid: 0, others: [null] }
+- name: each other container gets the user that suits it
+  values:
+    controller:
+      initContainers: [{ name: a, image: a, securityContext: { runAsUser: 0 } }]
+      extraContainers: [{ name: b, image: b }, { name: c, image: c, securityContext: { runAsNonRoot: true } }]
+  is: { uid: 65532, others: [null, 65532, 0], token: true }
+  rights: { has: [pods, configmaps], lacks: [secrets] }
+- name: a chosen user stays, and gets a folder that it can write
+  values: { alloy: { mounts: { varlog: true }, securityContext: { runAsUser: 473, runAsNonRoot: true } } }
+  is: { uid: 473, data: emptyDir, added: [] }
+  warns: [set alloy.storage.hostPath]
+- name: a port below 1024 needs no root in the pod's network
+  values: { alloy: &syslog { extraPorts: [{ name: syslog, port: 514, targetPort: 514 }] } }
+  is: { uid: 65532, sysctls: [net.ipv4.ip_unprivileged_port_start] }
+- name: a port below 1024 needs root in the node's network
+  values: { alloy: *syslog, controller: { hostNetwork: true } }
+  is: { uid: 0, added: [DAC_OVERRIDE, NET_BIND_SERVICE], sysctls: [] }
+- name: small limits, an own /tmp, and variables that the chart has too
+  values:
+    alloy:
+      resources: { limits: { cpu: 0.05, memory: 100M } }
+      extraEnv: [{ name: POD_NAME, value: a }, { name: HOSTNAME, value: b }]
+      mounts: { extra: [{ name: scratch, mountPath: /tmp/ }] }
+    controller: { volumes: { extra: [{ name: scratch, emptyDir: {} }, { name: storage, emptyDir: {} }] } }
+  is: { requests: { cpu: 0.05, memory: 100M } }
+
+- { name: an escaped template is expanded, content: 'a = "{{`{{ .Entry }}`}}"', is: { config: 'a = "{{ .Entry }}"' } }
+- { name: escaped braces are expanded, content: 'a = "{{ "{{" }} .Entry }}"', is: { config: 'a = "{{ .Entry }}"' } }
+- { name: braces outside a string are expanded, content: 'a = {{ add 1 2 }}', is: { config: a = 3 } }
+- name: Helm's objects and helpers are expanded
+  content: 'a = "http://{{ .Values.store }}/{{ .Release.Name }}/{{ include "alloy.serviceAccountName" . }}"'
+  values: { store: mimir }
+  is: { config: 'a = "http://mimir/r/r-alloy"' }
+- { name: a URL in Helm's quotes is no comment, content: 'a = "{{ printf "http://%s" .Release.Name }}"', is: { config: 'a = "http://r"' } }
+- name: the agent's templates and comments stay
+  content: &own 'a = `{{ .Value }} {{ printf "{%s}" .Entry }}` // {{ .Release.Name }}'
+  is: { config: *own }
+- name: tpl=false keeps everything
+  content: &literal 'a = "{{ .Release.Name }}"'
+  values: { alloy: { configMap: { tpl: false } } }
+  is: { config: *literal }
+
+- name: monitors can read kubelets and Secrets
+  content: 'prometheus.operator.servicemonitors "a" { }'
+  rights: { has: [nodes/metrics, /metrics, secrets], lacks: [pods/log, nodes/proxy] }
+- name: monitors can be kept from Secrets
+  content: 'prometheus.operator.podmonitors "a" { }'
+  values: { rbac: { secrets: false } }
+  rights: { has: [podmonitors], lacks: [secrets] }
+- { name: remotecfg may bring any component, content: 'remotecfg { }', rights: &all { has: [pods, pods/log, nodes/metrics, secrets], lacks: [nodes/proxy] } }
+- { name: a module from a volume may have any component, content: 'import.file "a" { filename = "/modules" }', rights: *all }
+- { name: an existing ConfigMap needs no name, values: { alloy: { configMap: { create: false } } }, rights: *all }
+- name: a computed role may be any, and the path of the proxy asks for it
+  content: 'declare "a" { discovery.kubernetes "a" { role = argument.role.value } } b = "/api/v1/nodes/$1/proxy/metrics"'
+  rights: { has: [ingresses, nodes, nodes/proxy], lacks: [secrets] }
+- name: a component in a comment gets no rights
+  content: "/*\nremote.kubernetes.secret \"a\" { }\n*/"
+  is: { token: false }
+- name: the token is there for a role from elsewhere
+  content: 'loki.source.kubernetes_events "a" { }'
+  values: { rbac: { rules: [], clusterRules: [] } }
+  is: { token: true }
+
+- name: every node gets an agent if each discovers only its own
+  content: &pods 'discovery.kubernetes "a" { role = "pod" }'
+  is: { ownNode: true, tolerations: [{ operator: Exists }] }
+- name: agents on some nodes discover all pods
+  content: *pods
+  values: { controller: { nodeSelector: { pool: a } } }
+  is: { ownNode: false, tolerations: [] }
+  warns: [alloy.discoveryScope=node]
+- name: the user chooses the scope
+  content: *pods
+  values: { alloy: { discoveryScope: node }, controller: { nodeSelector: { pool: a } } }
+  is: { ownNode: true, tolerations: [] }
+- name: a configuration that selects its node gets no toleration
+  content: &selecting 'discovery.kubernetes "a" { role = "pod"  selectors { field = "spec.nodeName=" + sys.env("HOSTNAME") } }'
+  is: { tolerations: [] }
+- { name: HOSTNAME is the node's if it is compared with one, content: *selecting, values: { controller: { type: deployment } }, is: { hostname: true } }
+
+- name: keys without an effect name the right key
+  values:
+    replicas: 3
+    alloy: { affinity: {}, clustring: {}, extraVolumes: [], mode: flow, controller: { type: deployment } }
+    controller: { typ: a, resources: {}, extraPorts: [] }
+  is: { kind: DaemonSet }
+  warns:
+    - "replicas has no effect: use controller.replicas"
+    - "alloy.affinity has no effect: use controller.affinity"
+    - "alloy.clustring has no effect: use alloy.clustering"
+    - "alloy.extraVolumes has no effect: use controller.volumes.extra"
+    - "alloy.mode has no effect. The keys of alloy are: clustering,"
+    - "alloy.controller has no effect: use controller. Write `controller:` at the start of its line"
+    - "controller.typ has no effect: use controller.type"
+    - "controller.resources has no effect: use alloy.resources"
+    - "controller.extraPorts has no effect: use alloy.extraPorts"
+- name: values that Grafana's chart ignores are warnings
+  content: a
+  values:
+    image: { registry: docker.io, repository: grafana/alloy, tag: v1.8.0 }
+    alloy: { configMap: { create: false } }
+    controller: { volumeClaimTemplates: [*wal], autoscaling: { horizontal: { enabled: true } } }
+    service: { enabled: false }
+    serviceMonitor: { enabled: true }
+    ingress: { enabled: true }
+    networkPolicy: { enabled: true, flavor: cilium }
+    rbac: { namespaces: [a], clusterRules: [{ nonResourceURLs: [/metrics], verbs: [get] }] }
+  is: { image: "alloy", kinds: [DaemonSet, Ingress, Role, RoleBinding, ServiceAccount] }
+  warns:
+    [is Grafana's program, needs controller.type=statefulset., one pod on each node, has its own content, podMonitor needs no Service,
+     ingress.faroPort=12347 is no port of the Service, creates no policy, leave one of them out]
+- name: an autoscaler without a target is a warning
+  values: { controller: { type: deployment, autoscaling: { horizontal: { enabled: true, targetMemoryUtilizationPercentage: 0 } } } }
+  warns: [needs targetCPUUtilizationPercentage or]
+- name: the older name of the section, a path prefix, and an address in brackets
+  values: { agent: { listenPort: "80", listenAddr: "[::]", uiPathPrefix: /alloy } }
+  is: { listen: "[::]:80", prefix: /alloy }
+
+- name: only members reach the port of members
+  values:
+    alloy: { clustering: { enabled: true }, extraPorts: [{ name: a, port: 12346, targetPort: 12346 }] }
+    networkPolicy: { enabled: true }
+  is: { openToAll: [12345/TCP, 12346/TCP], members: "0.0.0.0:12347" }
+- name: members reach each other under the user's rules
+  values:
+    alloy: { clustering: { enabled: true } }
+    networkPolicy: { enabled: true, ingress: [{ ports: [{ port: 12345, protocol: TCP }] }], egress: [{ ports: [{ port: 443, protocol: TCP }] }] }
+  is: { openToAll: [12345/TCP], members: null }
