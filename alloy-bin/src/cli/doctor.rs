@@ -1,5 +1,6 @@
 //! The command `alloy doctor`: asks all members of the cluster what is wrong.
 
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -78,12 +79,18 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
 
 /// Asks members for their problems, and returns the answers in the order of the members.
 fn ask_all(agent: &Agent, members: &[Value]) -> Vec<anyhow::Result<Value>> {
+    let address_of = |member: &Value| text(member, "address").parse::<SocketAddr>().ok();
+    let asked = members.iter().find(|member| member["is_self"] == true).and_then(address_of);
+    let ask_at = |agent: &Agent| agent.ask_json_within("/api/v0/problems", PATIENCE);
     let ask = |member: &Value| {
-        let member = match member["is_self"] == true {
-            true => agent.clone(),
-            false => agent.at(&text(member, "address")),
-        };
-        member.ask_json_within("/api/v0/problems", PATIENCE)
+        if member["is_self"] == true {
+            return ask_at(agent);
+        }
+        let guess = address_of(member).and_then(|member| separate_server(member, asked?, agent.port()?));
+        match guess.map(|address| ask_at(&agent.at(&address.to_string()))) {
+            Some(Ok(answer)) => Ok(answer),
+            _ => ask_at(&agent.at(&text(member, "address"))),
+        }
     };
     let mut answers = Vec::with_capacity(members.len());
     for members in members.chunks(ASKED_MAX) {
@@ -95,10 +102,35 @@ fn ask_all(agent: &Agent, members: &[Value]) -> Vec<anyhow::Result<Value>> {
     answers
 }
 
+/// Returns where the HTTP server of a member probably is, if members have their own port
+/// (`--cluster.listen-addr`): at the port at which the agent `asked` has answered. On the same host,
+/// that would be the asked agent itself.
+fn separate_server(member: SocketAddr, asked: SocketAddr, http_port: u16) -> Option<SocketAddr> {
+    let is_separate = asked.port() != http_port && member.port() != http_port;
+    (is_separate && member.ip() != asked.ip()).then(|| SocketAddr::new(member.ip(), http_port))
+}
+
 /// Adds the problem of a member. Problems of the whole cluster are reported by every member.
 fn add(findings: &mut Vec<Finding>, member: &str, problem: &Value) {
     match findings.iter_mut().find(|finding| finding.problem == *problem) {
         Some(finding) => finding.members.push(member.to_owned()),
         None => findings.push(Finding { members: vec![member.to_owned()], problem: problem.clone() }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_with_their_own_port_are_asked_at_the_http_port() {
+        let address = |text: &str| text.parse::<SocketAddr>().expect("an address");
+        let check = |member, asked, expected: Option<&str>| {
+            assert_eq!(separate_server(address(member), address(asked), 12345), expected.map(address));
+        };
+        check("10.0.0.2:12346", "10.0.0.1:12346", Some("10.0.0.2:12345"));
+        check("10.0.0.2:12345", "10.0.0.1:12346", None);
+        check("10.0.0.2:7000", "10.0.0.1:12345", None);
+        check("127.0.0.1:7001", "127.0.0.1:7000", None);
     }
 }
