@@ -110,7 +110,7 @@ alloy.configMap.content and .files have no effect, because the ConfigMap {{ incl
 {{- if and (regexMatch `env\(\s*"HOSTNAME"` $text) (not (include "alloy.hostnameIsNode" .)) (not (contains `"name":"HOSTNAME"` (toJson $alloy.extraEnv))) }}
 HOSTNAME is the pod's name in a {{ include "alloy.kind" . }}, and the node's name in Grafana's chart. For the node's name, read K8S_NODE_NAME in the configuration.
 {{- end }}
-{{- if and (include "alloy.hasComponent" (list $text `loki\.source\.podlogs`)) .Release.IsInstall (not (.Capabilities.APIVersions.Has "monitoring.grafana.com/v1alpha2")) }}
+{{- if and (include "alloy.hasComponent" (list $text `loki\.source\.podlogs`)) (not (.Capabilities.APIVersions.Has "monitoring.grafana.com/v1alpha2")) }}
 loki.source.podlogs needs the CRD of PodLogs. If the cluster does not have it, apply podlogs-crd.yaml from the chart's folder.
 {{- end }}
 {{- if and .Values.serviceMonitor.enabled (not .Values.service.enabled) }}

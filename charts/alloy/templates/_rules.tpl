@@ -70,7 +70,7 @@ cannot see the whole configuration, or a sidecar shares the account, it has what
   {{- end -}}
   {{- /* A monitor may ask for the labels of nodes (attachMetadata), and name Secrets. */}}
   {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" $read) -}}
-  {{- $hasMonitors := or $unseen (include "alloy.hasComponent" (list (printf `%s %s"` $text (join `" ` $named)) `prometheus\.operator\.\w+`)) -}}
+  {{- $hasMonitors := or $unseen (contains "prometheus.operator." (print $text $named)) -}}
   {{- if kindIs "invalid" $.Values.rbac.secrets | ternary $hasMonitors $.Values.rbac.secrets }}{{ $gets = concat $gets (list "secrets" "configmaps") }}{{ end -}}
 {{- end -}}
 {{- range $name := list "secret" "configmap" -}}
