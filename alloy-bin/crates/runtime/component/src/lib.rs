@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `component.rs` | the trait `Component`, its `Context` and `Registration` |
 //! | `consumer.rs` | the trait `Consumer`: how a batch passes from one component to the next |
+//! | `fanout.rs` | the receivers of one `forward_to` |
 //! | `values.rs` | receivers as values of a configuration |
 //! | `target.rs`, `targets.rs` | targets, and targets as values of a configuration |
 //! | `tap.rs`, `watcher.rs` | live debugging: batches that pass a receiver are shown to watchers |
@@ -20,6 +21,7 @@ mod component;
 mod consumer;
 mod current;
 mod enrichment;
+mod fanout;
 pub mod files;
 mod polled;
 pub mod positions;
@@ -33,10 +35,11 @@ mod watcher;
 pub use changes::{Changes, News};
 pub use component::{Component, Context, Exports, Health, Refusal, Registration, Removal, Running};
 pub use consumer::{
-    ConsumeError, Consumer, Fanout, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver, Unfinished,
+    ConsumeError, Consumer, LogsReceiver, MetricsReceiver, OtelConsumer, ProfilesReceiver, Unfinished,
 };
 pub use current::Current;
 pub use enrichment::{Enriched, Enrichment, Labelled};
+pub use fanout::Fanout;
 pub use polled::{Polled, Source, text_value};
 pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
