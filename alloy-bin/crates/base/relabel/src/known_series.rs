@@ -8,7 +8,7 @@ use std::time::Instant;
 use super::Relabeler;
 use alloy_formats::telemetry::{Lanes, SampleBatch, SeriesId};
 
-/// The series of the last batch of each lane.
+/// The series of the last batch of each source.
 #[derive(Default)]
 pub(super) struct KnownSeries(Mutex<Lanes<KeptSeries>>);
 
@@ -43,14 +43,18 @@ impl Relabeler {
     /// Does the same as [`relabel`](Relabeler::relabel). If the series of the batch are known from an earlier one, its
     /// labels are only read when somebody needs those of the result.
     pub fn relabel_known(self: &Arc<Self>, batch: &SampleBatch, now: Instant) -> SampleBatch {
-        let (lane, Some(series)) = (batch.lane(), batch.series_id()) else { return self.relabel(batch, now) };
+        let (source, Some(series)) = (batch.source(), batch.series_id()) else {
+            return self.relabel(batch, now);
+        };
         if let Some((points, read)) = batch.points().zip(batch.read_series())
-            && let Some((after, kept)) = self.known.keep(lane, series, points, now)
+            && let Some((after, kept)) = self.known.keep(source, series, points, now)
         {
             self.figures.known(points.len(), kept.len());
             let (relabeler, read) = (self.clone(), read.clone());
             let read = move || relabeler.relabel(&read(), Instant::now());
-            return SampleBatch::again(lane, after, kept, Arc::new(read));
+            let mut kept = SampleBatch::again(batch.lane(), after, kept, Arc::new(read));
+            kept.set_source(source);
+            return kept;
         }
         let mut ranges: Vec<Range<u32>> = Vec::new();
         let mut kept = self.relabel_and_tell(batch, now, |place| match ranges.last_mut() {
@@ -59,7 +63,7 @@ impl Relabeler {
         });
         let after = SeriesId::new();
         kept.set_series_id(after);
-        self.known.note(lane, KeptSeries { before: series, after, kept: ranges.into() }, now);
+        self.known.note(source, KeptSeries { before: series, after, kept: ranges.into() }, now);
         kept
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the text of pages without their values. Many targets run the same program and have the same series, apart from
+//! Keeps the text of pages without their values and timestamps. Many targets run the same program and have the same series, apart from
 //! the target's own labels: these share one text.
 
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
@@ -14,11 +14,13 @@ pub(super) struct KnownPage {
 }
 
 impl KnownPage {
-    /// Returns what is known of a page's series. `None`: they cannot be recognized by their lines.
-    pub(super) fn of(page: &LastPage) -> Option<Arc<Self>> {
+    /// Returns what is known of a page's series. `None`: they cannot be recognized by their lines, or `time` refuses
+    /// one of the timestamps, which the result does not keep.
+    pub(super) fn of(page: &LastPage, time: impl Fn(Option<i64>) -> Option<i64>) -> Option<Arc<Self>> {
         let Format::Text(format) = page.format else { return None };
         let read = |text: &[u8]| {
             let outline = Outline::new(text, format)?;
+            outline.points(text, &time)?;
             if let Some(known) = known_pages().get(&outline).filter(|known| known.outline == outline) {
                 return Some(known);
             }
@@ -49,13 +51,13 @@ mod tests {
 
     #[test]
     fn pages_that_differ_only_in_values_are_kept_once() {
-        let of = |text: &str| KnownPage::of(&page(text)).unwrap();
+        let of = |text: &str| KnownPage::of(&page(text), |_| Some(0)).unwrap();
         let first = of("known_pages_test{a=\"1\"} 1\n");
         assert!(Arc::ptr_eq(&first, &of("known_pages_test{a=\"1\"} 25\n")));
         let other = of("known_pages_test{a=\"2\"} 1\n");
         assert!(!Arc::ptr_eq(&first, &other));
         let text = other.text.packed.with_page(|text| String::from_utf8_lossy(text).into_owned());
         assert_eq!(text.unwrap(), "known_pages_test{a=\"2\"} 0\n");
-        assert!(KnownPage::of(&page("a 1 # {id=\"1\"} 1\n")).is_none());
+        assert!(KnownPage::of(&page("a 1 # {id=\"1\"} 1\n"), |_| Some(0)).is_none());
     }
 }

@@ -55,18 +55,25 @@ impl Points {
 }
 
 impl KnownSeries {
+    /// Returns a value with which every page is read whole.
+    #[cfg(test)]
+    pub(super) fn off() -> Self {
+        KnownSeries { wait: u32::MAX, ..KnownSeries::default() }
+    }
+
+    /// Undoes the effect of a test's look at the labels.
+    #[cfg(test)]
+    pub(super) fn forget_reading(&self) {
+        self.known.iter().for_each(|known| known.was_read.store(false, Ordering::Relaxed));
+    }
+
     /// Reads the values of a page if its series are known. `None`: the page has to be read whole.
     pub(super) fn points(&mut self, page: &[u8], reading: Reading<'_>) -> Option<Points> {
-        let Reading { time_ms, policy, format, .. } = reading;
+        let Reading { time_ms, format, .. } = reading;
         let known = self.known.as_mut().filter(|known| {
             known.page.text.format == format && (0..WHOLE_AFTER_MS).contains(&(time_ms - known.since_ms))
         })?;
-        let time = |own: Option<i64>| match own.filter(|_| policy.timestamps == TimestampPolicy::Page) {
-            // These decide whether the sample is taken, and whether the series gets a staleness marker.
-            Some(own) if own == time_ms || own.saturating_sub(time_ms) > AHEAD_MS_MAX => None,
-            own => Some(own.unwrap_or(time_ms)),
-        };
-        let points = known.page.outline.points(page, time)?;
+        let points = known.page.outline.points(page, |own_ms| sample_time(own_ms, reading))?;
         known.pages += 1;
         Some(Points { points, series: known.series, read: known.read.clone() })
     }
@@ -86,13 +93,13 @@ impl KnownSeries {
     pub(super) fn begin(
         &mut self,
         page: &Arc<LastPage>,
-        time_ms: i64,
+        reading: Reading<'_>,
         whole: impl Fn(&LastPage) -> SampleBatch + Send + Sync + 'static,
     ) -> Option<(SeriesId, Arc<LastPage>)> {
         if self.wait > 0 || !matches!(page.format, Format::Text(_)) {
             return None;
         }
-        let Some(known) = KnownPage::of(page) else {
+        let Some(known) = KnownPage::of(page, |own_ms| sample_time(own_ms, reading)) else {
             self.wait = WHOLE_PAGES;
             return None;
         };
@@ -103,7 +110,8 @@ impl KnownSeries {
             note.store(true, Ordering::Relaxed);
             whole(&page)
         });
-        self.known = Some(LastSeries { page: known, series, read, was_read, since_ms: time_ms, pages: 0 });
+        let since_ms = reading.time_ms;
+        self.known = Some(LastSeries { page: known, series, read, was_read, since_ms, pages: 0 });
         Some((series, kept))
     }
 
@@ -114,5 +122,15 @@ impl KnownSeries {
         }
         self.next_wait = (2 * self.next_wait).clamp(WORTH_PAGES, WHOLE_PAGES);
         (self.known, self.wait) = (None, self.next_wait);
+    }
+}
+
+/// Returns the time of a sample whose line has this timestamp. `None`: the timestamp decides whether the sample is taken,
+/// or whether its series gets a staleness marker, so the page has to be read whole.
+fn sample_time(own_ms: Option<i64>, reading: Reading<'_>) -> Option<i64> {
+    let Reading { time_ms, policy, .. } = reading;
+    match own_ms.filter(|_| policy.timestamps == TimestampPolicy::Page) {
+        Some(own_ms) if own_ms == time_ms || own_ms.saturating_sub(time_ms) > AHEAD_MS_MAX => None,
+        own_ms => Some(own_ms.unwrap_or(time_ms)),
     }
 }

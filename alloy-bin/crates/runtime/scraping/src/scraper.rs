@@ -4,6 +4,7 @@
 mod fallback;
 mod options;
 mod pace;
+mod successors;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use self::fallback::{Failures, Fallback};
 pub use self::options::{Clustering, Options};
 pub use self::pace::{Pace, duration};
+use self::successors::Successors;
 use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, SlotFile, Spec};
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
@@ -136,7 +138,7 @@ impl Scraper {
         let mut stopping = JoinSet::new();
         // Stopped targets wait for a flush before they are released. One flush serves all that are waiting.
         let (mut stopped, mut flushing) = (Vec::<(u64, Option<Ended>)>::new(), JoinSet::new());
-        let mut fallback = Fallback::new(self);
+        let (mut fallback, mut successors) = (Fallback::new(self), Successors::default());
         loop {
             self.running.store(targets.len(), Ordering::Relaxed);
             if flushing.is_empty() && !stopped.is_empty() {
@@ -153,22 +155,36 @@ impl Scraper {
             }
             tokio::select! {
                 () = stop.cancelled() => break,
-                () = self.replanned.notified() => self.replan(&mut targets).await,
-                turn = self.shard.next() => match turn {
-                    Turn::Start { key, state, .. } => self.begin(&mut targets, key, state.map(decode).unwrap_or_default()),
-                    Turn::Stop { key } => match targets.remove(&key) {
-                        Some(life) => {
-                            life.stop.cancel();
-                            stopping.spawn(async move { (key, ended(life.task.await)) });
+                () = self.replanned.notified() => {
+                    successors.follow(self, &mut targets).await;
+                    self.replan(&mut targets).await;
+                }
+                turn = self.shard.next() => {
+                    // The turn may come from a plan whose notification has not been seen yet.
+                    successors.follow(self, &mut targets).await;
+                    match turn {
+                        Turn::Start { key, state, .. } => {
+                            let states = state.map(decode).into_iter().chain(successors.take(key));
+                            let before = states.max_by_key(|before| before.done_ms);
+                            self.begin(&mut targets, key, before.unwrap_or_default());
                         }
-                        None => self.shard.stopped(key, None),
-                    },
-                    Turn::Try { key } => fallback.try_one(key),
-                },
+                        Turn::Stop { key } => match targets.remove(&key) {
+                            Some(life) => {
+                                life.stop.cancel();
+                                stopping.spawn(async move { (key, ended(life.task.await)) });
+                            }
+                            None => self.shard.stopped(key, None),
+                        },
+                        Turn::Try { key } => fallback.try_one(key),
+                    }
+                }
                 () = fallback.work() => {}
                 Some(first) = stopping.join_next() => {
-                    stopped.extend(first);
-                    stopped.extend(std::iter::from_fn(|| stopping.try_join_next()).flatten());
+                    let others: Vec<_> = std::iter::from_fn(|| stopping.try_join_next()).collect();
+                    for (key, ended) in std::iter::once(first).chain(others).flatten() {
+                        // Markers do not wait for the flush: a new target may go on with the series meanwhile.
+                        stopped.push((key, self.end_if_removed(key, ended).await));
+                    }
                 }
                 Some(flushed) = flushing.join_next() => for (key, ended) in flushed.unwrap_or_default() {
                     self.moved.fetch_add(u64::from(self.current().targets.contains_key(&key)), Ordering::Relaxed);
@@ -282,25 +298,36 @@ impl Scraper {
 
     /// Completes the stop of a target: ends its series if the target was removed permanently, and
     /// answers the shard.
-    async fn finish(&self, key: u64, mut ended: Option<Ended>) {
-        let plan = self.current();
-        if let Err(error) = self.slots.forget(key) {
-            tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
-        }
-        if let Some(ended) = &mut ended {
-            if !plan.targets.contains_key(&key) {
-                self.end_series(ended).await;
-            } else if let Some(slot_ms) = ended.last_slot_ms {
-                self.last_slots().insert(key, slot_ms);
-            }
+    async fn finish(&self, key: u64, ended: Option<Ended>) {
+        self.forget_slot(key);
+        let ended = self.end_if_removed(key, ended).await;
+        if let Some(slot_ms) = ended.as_ref().and_then(|ended| ended.last_slot_ms)
+            && self.current().targets.contains_key(&key)
+        {
+            self.last_slots().insert(key, slot_ms);
         }
         let state = ended.and_then(|ended| Some((ended.last_slot_ms?, ended.series().unwrap_or_default())));
         self.shard.stopped(key, state.map(|(slot_ms, series)| encode(slot_ms, &series)));
     }
 
-    /// Sends the staleness markers of a target that was removed permanently.
+    fn forget_slot(&self, key: u64) {
+        if let Err(error) = self.slots.forget(key) {
+            tracing::debug!(component_id = &*self.id, %error, "cannot forget a slot");
+        }
+    }
+
+    /// Ends the series of a stopped target if the plan does not contain it.
+    async fn end_if_removed(&self, key: u64, mut ended: Option<Ended>) -> Option<Ended> {
+        if let Some(ended) = ended.as_mut().filter(|_| !self.current().targets.contains_key(&key)) {
+            self.end_series(ended).await;
+        }
+        ended
+    }
+
+    /// Sends the staleness markers of a target that was removed permanently, unless they were sent before.
     async fn end_series(&self, ended: &mut Ended) {
         if ended.may_end_series()
+            && !std::mem::replace(&mut ended.has_markers, true)
             && let Err(error) = self.current().receivers.offer(&ended.farewell()).await
         {
             tracing::debug!(component_id = &*self.id, %error, "the end of a target's series was refused");

@@ -23,6 +23,8 @@ pub(super) struct Staleness {
     /// True if some series occur twice, or have the names of series that the agent itself writes.
     has_repeats: bool,
     page: Option<Arc<LastPage>>,
+    /// The time of the page's slot, unless the page was handed over.
+    time_ms: Option<i64>,
     /// True if the last two pages had the same series, and each of them once.
     is_same: bool,
     /// True if the page was handed over by the previous owner. It is not known then whether series occur twice.
@@ -89,6 +91,8 @@ impl Staleness {
         read_before: Reading<'_>,
         own: impl Fn() -> Vec<u64>,
     ) -> Changes {
+        // The time decides which samples the page had, and the clock may have been set since.
+        let read_before = Reading { time_ms: self.time_ms.unwrap_or(read_before.time_ms), ..read_before };
         let before = self.series.take().unwrap_or_else(|| series(&self.last(read_before), read_before));
         let series = series(batch, reading);
         let (mut has_repeats, mut added, mut gone) = (self.has_repeats, 0, HashSet::new());
@@ -119,7 +123,8 @@ impl Staleness {
         }
         let page = page.map(|(packed, format)| Arc::new(LastPage { packed, format }));
         let is_same = is_same && !has_repeats && page.is_some();
-        *self = Staleness { series: Some(series), has_repeats, page, is_same, is_inherited: false };
+        let time_ms = Some(reading.time_ms);
+        *self = Staleness { series: Some(series), has_repeats, page, time_ms, is_same, is_inherited: false };
         Changes { added, repeated }
     }
 

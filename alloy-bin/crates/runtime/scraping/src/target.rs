@@ -74,6 +74,8 @@ pub struct Ended {
     pub last_slot_ms: Option<i64>,
     /// The time of the end, between that slot and the next.
     ended_ms: i64,
+    /// True if the staleness markers have been sent.
+    pub(crate) has_markers: bool,
     life: TargetScraper,
 }
 
@@ -101,6 +103,12 @@ impl Ended {
         let left = Left { staleness: life.staleness, spec, settings };
         let series = last_slot_ms.map_or(Series::Unknown, |_| Series::Left(Box::new(left)));
         Before { done_ms: last_slot_ms, series }
+    }
+
+    /// Converts the state for a target with the same labels and another key. It has other slots, and takes those after
+    /// the end of this run.
+    pub(crate) fn for_successor(self) -> Before {
+        Before { done_ms: Some(self.ended_ms), ..self.into_before() }
     }
 }
 
@@ -200,7 +208,7 @@ pub(crate) fn live_with(
         if life.shared.as_ref().is_some_and(|shared| shared.was_replaced()) {
             last_slot_ms = Some(slots.last(now_ms()));
         }
-        Ended { last_slot_ms, ended_ms, life }
+        Ended { last_slot_ms, ended_ms, has_markers: false, life }
     }
 }
 
@@ -333,6 +341,7 @@ impl TargetScraper {
         };
         work.set("alloy.samples", samples);
         batch.set_lane(self.lane());
+        batch.set_source(self.spec.key);
         let refusal = self.receivers.offer(&batch).await.err();
         if let Some(error) = &refusal {
             self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
@@ -371,7 +380,8 @@ impl TargetScraper {
 
     /// Returns the lane of the target's batches. A shared lane keeps its order when the target moves.
     fn lane(&self) -> u64 {
-        if self.shared.is_some() { shared_lane(self.spec.key) } else { self.spec.key }
+        let lane = self.spec.labels.lane();
+        if self.shared.is_some() { shared_lane(lane) } else { lane }
     }
 
     /// Completes the samples of a page that was read whole: with staleness markers, and with the series that the agent
@@ -418,7 +428,9 @@ impl TargetScraper {
             }
             batch
         };
-        if let Some((series, page)) = self.known_series.begin(page, time_ms, whole) {
+        if let Some((series, page)) =
+            self.known_series.begin(page, reading(&self.spec, &self.settings, time_ms), whole)
+        {
             batch.set_series_id(series);
             self.staleness.keep(page);
         }
@@ -480,6 +492,7 @@ impl TargetScraper {
     /// Creates staleness markers for all series that the target had.
     fn farewell(&mut self, at_ms: i64) -> SampleBatch {
         let mut batch = SampleBatch::new(self.lane());
+        batch.set_source(self.spec.key);
         let before = self.read_before.take();
         self.follow(&mut batch, None, at_ms, before.as_ref());
         let (spec, settings) = match &before {

@@ -1,5 +1,7 @@
 //! Holds the labels of a target.
 
+use std::hash::Hasher as _;
+
 use alloy_formats::telemetry::{Labels, SampleBatch};
 
 /// The labels that every sample of a target gets, sorted by name: its public labels, `instance` and `job`.
@@ -18,6 +20,17 @@ impl TargetLabels {
     /// Returns the pairs, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter()
+    }
+
+    /// Returns the lane of the target's samples. Targets with the same labels write the same series, whatever their
+    /// addresses are. IMPORTANT: logs store the result, and members compare it.
+    pub(super) fn lane(&self) -> u64 {
+        let mut hasher = twox_hash::XxHash64::with_seed(0);
+        for text in self.iter().flat_map(|(name, value)| [name, value]) {
+            hasher.write(text.as_bytes());
+            hasher.write(&[0xff]);
+        }
+        hasher.finish()
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

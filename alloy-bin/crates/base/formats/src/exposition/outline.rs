@@ -21,8 +21,8 @@ pub struct Outline {
 enum Part<'p> {
     /// Whole lines without samples, or the part of a line before its value.
     Text(&'p [u8]),
-    /// A value, and what follows it on its line.
-    Point { timestamp_ms: Option<i64>, value: f64, tail: &'p [u8] },
+    /// A value, and the timestamp that follows it on its line.
+    Point { timestamp_ms: Option<i64>, value: f64 },
 }
 
 impl Outline {
@@ -84,17 +84,15 @@ impl Outline {
         (text == self.text).then_some(points)
     }
 
-    /// Returns the page with zeros instead of its values, which takes less memory when it is compressed. `None`: the page has
-    /// another outline.
+    /// Returns the page with zeros instead of its values and timestamps. All pages with this outline have the same
+    /// result, which takes less memory when it is compressed. `None`: the page has other lines.
     pub fn without_values(&self, page: &[u8]) -> Option<Vec<u8>> {
         let mut plain = Vec::with_capacity(page.len());
         self.walk(page, |part| {
             match part {
                 Part::Text(text) => plain.extend_from_slice(text),
-                Part::Point { tail, .. } => {
-                    plain.push(b'0');
-                    plain.extend_from_slice(tail);
-                }
+                Part::Point { timestamp_ms: None, .. } => plain.extend_from_slice(b"0\n"),
+                Part::Point { .. } => plain.extend_from_slice(b"0 0\n"),
             }
             Some(())
         })?;
@@ -112,7 +110,7 @@ impl Outline {
         self.walk(page, |part| {
             match part {
                 Part::Text(part) => text.write(part),
-                Part::Point { timestamp_ms, value, .. } => points.push(point(timestamp_ms, value)?),
+                Part::Point { timestamp_ms, value } => points.push(point(timestamp_ms, value)?),
             }
             Some(())
         })?;
@@ -145,7 +143,7 @@ impl Outline {
                 return None;
             }
             at += before_value.len() + value.len() + tail_length;
-            take(Part::Point { timestamp_ms, value: number(value)?, tail: &tail[..tail_length] })?;
+            take(Part::Point { timestamp_ms, value: number(value)? })?;
         }
         series.next().is_none().then_some(())
     }
@@ -192,7 +190,8 @@ mod tests {
         let (known, all) = (parsed(before, format).unwrap(), parsed(page, format).expect(page));
         let plain = outline.without_values(page.as_bytes()).expect(page);
         let mut zeros = all.clone();
-        zeros.iter_mut().for_each(|(_, _, value)| *value = 0);
+        zeros.iter_mut().for_each(|(_, time, value)| (*time, *value) = (time.map(|_| 0), 0));
+        assert_eq!(Some(&plain), outline.without_values(before.as_bytes()).as_ref(), "{page}");
         assert_eq!(parsed(std::str::from_utf8(&plain).expect(page), format).expect(page), zeros, "{page}");
         let expected: Vec<_> = all.iter().map(|(_, time, value)| (*time, *value)).collect();
         assert_eq!(points.0, expected, "{page}");

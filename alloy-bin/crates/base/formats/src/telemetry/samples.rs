@@ -17,6 +17,8 @@ pub struct SampleBatch {
     extras: Vec<Extras>,
     metadata: Vec<Metadata>,
     lane: u64,
+    /// `None`: the lane has only one source.
+    source: Option<u64>,
     series: SeriesState,
 }
 
@@ -85,7 +87,7 @@ impl<'a> Sample<'a> {
 
 impl SampleBatch {
     /// Returns an empty batch. Batches of the same lane are delivered in the order in which they
-    /// were created; the lane is the target's key.
+    /// were created.
     pub fn new(lane: u64) -> Self {
         SampleBatch { lane, ..SampleBatch::default() }
     }
@@ -145,13 +147,18 @@ impl SampleBatch {
     #[cold]
     fn forget_series(&mut self) {
         if let SeriesState::Again(_, known_series) = std::mem::take(&mut self.series) {
-            *self = SampleBatch { lane: self.lane, ..known_series.into_whole() };
+            *self = SampleBatch { lane: self.lane, source: self.source, ..known_series.into_whole() };
             self.series = SeriesState::No;
         }
     }
 
+    /// Sets the times and values of all samples. If their number is wrong, it is not known which series they belong to,
+    /// and the batch becomes empty.
     pub(super) fn set_points(&mut self, points: &[(i64, f64)]) {
-        debug_assert_eq!(self.len(), points.len());
+        self.make_whole();
+        if self.len() != points.len() {
+            *self = SampleBatch::new(self.lane);
+        }
         for (sample, (timestamp_ms, value)) in self.samples.iter_mut().zip(points) {
             (sample.timestamp_ms, sample.value) = (*timestamp_ms, *value);
         }
@@ -168,14 +175,15 @@ impl SampleBatch {
     /// Returns an empty batch with the same lane and metadata, and with capacity for the same
     /// number of samples.
     pub fn with_room_of(other: &SampleBatch) -> Self {
-        let other = other.whole();
+        let (lane, source, other) = (other.lane, other.source, other.whole());
         let (packed, samples) = (Vec::with_capacity(other.packed.len()), Vec::with_capacity(other.len()));
         SampleBatch {
             packed,
             samples,
             extras: Vec::new(),
             metadata: other.metadata.clone(),
-            lane: other.lane,
+            lane,
+            source,
             series: SeriesState::No,
         }
     }
@@ -185,9 +193,19 @@ impl SampleBatch {
         self.lane = lane;
     }
 
-    /// Returns the lane, which determines the order of delivery: the target's key.
+    /// Returns the lane, which determines the order of delivery.
     pub fn lane(&self) -> u64 {
         self.lane
+    }
+
+    /// Sets the key of the batch's source, if several sources may have its lane.
+    pub fn set_source(&mut self, source: u64) {
+        self.source = Some(source);
+    }
+
+    /// Returns the key of the batch's source, such as a target. Its next batch probably has the same series.
+    pub fn source(&self) -> u64 {
+        self.source.unwrap_or(self.lane)
     }
 
     /// Adds a sample. The pairs must be sorted by name, without duplicate names or empty values.
@@ -306,6 +324,25 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+
+    #[test]
+    fn points_are_never_given_to_another_number_of_series() {
+        let read: ReadSeries = Arc::new(|| {
+            let mut batch = SampleBatch::new(1);
+            ["a", "b"].into_iter().for_each(|name| batch.push([("__name__", name)], 0, 0.0));
+            batch
+        });
+        let samples = |points| SampleBatch::again(1, SeriesId::new(), vec![(5, 1.0); points], read.clone());
+        assert_eq!([1, 2, 3].map(|points| samples(points).iter().len()), [0, 2, 0]);
+    }
+
+    #[test]
+    fn a_copy_has_the_lane_and_source_of_the_batch_and_not_those_of_its_series() {
+        let mut batch = SampleBatch::again(1, SeriesId::new(), Vec::new(), Arc::new(|| SampleBatch::new(2)));
+        batch.set_source(3);
+        let copy = SampleBatch::with_room_of(&batch);
+        assert_eq!((copy.lane(), copy.source()), (1, 3));
+    }
 
     #[test]
     fn samples_come_back_as_they_were_pushed() {

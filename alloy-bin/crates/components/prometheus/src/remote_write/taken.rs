@@ -22,7 +22,7 @@ impl Taken {
     pub(super) fn note(&self, batch: &SampleBatch, now: Instant) {
         self.samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
         let mut sizes = self.sizes.lock().unwrap_or_else(PoisonError::into_inner);
-        sizes.insert(batch.lane(), batch.len(), now);
+        sizes.insert(batch.source(), batch.len(), now);
     }
 
     pub(super) fn collect(&self, page: &mut Page, now: Instant) {

@@ -31,6 +31,8 @@ struct Shared {
     samples: watch::Sender<Vec<Seen>>,
     /// The samples that the second sink has received.
     elsewhere: watch::Sender<Vec<Seen>>,
+    /// The lanes of all batches.
+    lanes: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 /// A sample: its series, time and value.
@@ -75,7 +77,7 @@ impl Component for Discovery {
 }
 
 /// `test.sink`: remembers every sample.
-struct Sink(watch::Sender<Vec<Seen>>);
+struct Sink(watch::Sender<Vec<Seen>>, Arc<Mutex<BTreeSet<u64>>>);
 
 #[async_trait]
 impl Component for Sink {
@@ -84,10 +86,12 @@ impl Component for Sink {
     type Arguments = Nothing;
 
     fn build(_: Nothing, context: Context) -> anyhow::Result<Self> {
-        let Shared { samples, elsewhere, .. } = shared(&context);
+        let Shared { samples, elsewhere, lanes, .. } = shared(&context);
         let samples = if context.id.ends_with(".b") { elsewhere } else { samples };
-        context.exports.set("receiver", Value::from(Arc::new(Sink(samples.clone())) as MetricsReceiver));
-        Ok(Sink(samples))
+        context
+            .exports
+            .set("receiver", Value::from(Arc::new(Sink(samples.clone(), lanes.clone())) as MetricsReceiver));
+        Ok(Sink(samples, lanes))
     }
 
     async fn run(&self, stop: CancellationToken) {
@@ -104,6 +108,7 @@ impl Consumer<SampleBatch> for Sink {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let seen = batch.iter().map(|sample| (sample.labels.to_string(), sample.timestamp_ms, sample.value));
         self.0.send_modify(|samples| samples.extend(seen));
+        self.1.lock().unwrap().insert(batch.lane());
         Ok(())
     }
 }
@@ -227,6 +232,29 @@ async fn the_series_of_a_target_that_is_gone_end_and_those_of_others_go_on() {
     points.sort_unstable();
     let doubled: Vec<_> = points.windows(2).filter(|pair| pair[0] == pair[1]).collect();
     assert!(doubled.is_empty(), "no moment has two values: {doubled:?}");
+}
+
+#[tokio::test]
+async fn series_go_on_in_order_and_in_their_lane_when_the_address_changes() {
+    let mut world = World::new(20).await;
+    let others = Targets::start(20, 1).await.unwrap();
+    for targets in [&world.targets, &others, &world.targets, &others] {
+        let exports = world.shared.exports.lock().unwrap().clone().unwrap();
+        exports.set("targets", Value::array((0..20).map(|index| Value::from(&targets.target(index)))));
+        let seen = world.shared.samples.borrow().len();
+        world.wait_for("all are up", |all| (0..20).all(|target| is_up(&all[seen..], target, 3))).await;
+    }
+    world.stop().await;
+    let mut newest = BTreeMap::new();
+    for (series, time_ms, _) in &*world.shared.samples.borrow() {
+        assert!(newest.insert(series.clone(), *time_ms) < Some(*time_ms), "{series} is out of order");
+    }
+    assert_eq!(world.shared.lanes.lock().unwrap().len(), 20);
+    for target in 0..20 {
+        let ended = world.ended(target);
+        assert!(!ended.is_empty(), "the second address has one series less");
+        assert!(!ended.iter().any(|series| series.contains("__name__=\"up\"")), "{ended:?}");
+    }
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ async fn all_batches_have_the_shared_lane() {
     living.stop.cancel();
     let farewell = living.task.await.unwrap().farewell().lane();
     let lanes: BTreeSet<u64> = lanes.0.lock().unwrap().iter().copied().chain([farewell]).collect();
-    assert_eq!(lanes, [shared_lane(world.spec.key)].into());
+    assert_eq!(lanes, [shared_lane(world.spec.labels.lane())].into());
 }
 
 #[tokio::test]
