@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::error::Limit;
 use crate::log::State;
 use crate::segment::{HEADER_BLOCK, Segment};
-use crate::{Error, Options, Policy, Position, Result};
+use crate::{Error, Log, Options, Policy, Position, Result};
 
 /// The predicted layout of the staged batches on disk. It allows a limit to refuse a batch before
 /// anything is written.
@@ -34,6 +34,18 @@ impl Plan {
             return Plan { offset: self.offset + batch_bytes, ..self };
         }
         Plan { offset: HEADER_BLOCK + batch_bytes, segments: self.segments + 1 }
+    }
+}
+
+impl Log {
+    /// Returns the number of bytes that appends can take before the log reaches [`Options::max_bytes`]. The framing of
+    /// records counts too, and a batch that does not fit into the rest of a segment leaves that rest unused.
+    pub fn room_bytes(&self) -> u64 {
+        let (state, options) = (self.lock(), &self.options);
+        let budget = options.segments_budget(state.max_bytes, state.cursor_bytes + state.notes_bytes);
+        let used = state.segment_bytes() + state.plan.segments * options.segment_bytes;
+        let free_segments = budget.saturating_sub(used) / options.segment_bytes;
+        free_segments * options.segment_room() + options.segment_bytes.saturating_sub(state.plan.offset)
     }
 }
 

@@ -12,6 +12,7 @@ mod discovery_to_delivery;
 mod doctor;
 mod every_component;
 mod fallback;
+mod fan_out;
 mod fuzz_seeds;
 mod http_block;
 mod leaving;

@@ -126,6 +126,7 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
         let all = Group::open(&self.endpoints, context, |endpoint| endpoint.options(&self.wal, context))?;
+        let all = all.when_full(self.wal.when_full);
         let encoder = LokiPushEncoder::new(&Labels::new(&self.external_labels));
         let sizes = self.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
         let record_bytes = sizes.min().unwrap_or(u64::MAX).min(self.wal.record_bytes_max()) as usize;
@@ -142,11 +143,9 @@ impl Sink for Endpoints {
         &self.all
     }
 
-    /// Lines are not dropped if the log of one endpoint is full: the batch waits for room, and so does
-    /// its source.
     async fn store(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
         let (pieces, homeless) = self.pieces(batch);
-        self.all.accept_all(&pieces).await.map_err(|error| error.refusal(&self.id))?;
+        self.all.store(&self.id, |_| &pieces).await?;
         for (outbox, _) in self.all.iter() {
             outbox.figures().rejected(homeless, Rejection::Invalid);
         }

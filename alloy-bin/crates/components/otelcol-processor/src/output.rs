@@ -23,9 +23,9 @@ impl Output {
         Output(Signal::ALL.map(|_| Fanout::new(vec![consumer.clone()])))
     }
 
-    /// Offers the batch to all consumers of its signal.
+    /// Passes the batch to all consumers of its signal, or to none; see [`Fanout::hand_on`].
     pub async fn offer(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-        self.of(batch.signal).offer(batch).await
+        self.of(batch.signal).hand_on(batch).await
     }
 
     /// Returns the consumers of a signal.

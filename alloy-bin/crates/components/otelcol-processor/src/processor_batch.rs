@@ -12,7 +12,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Histogram, OtlpBatch, Page, metrics, write_metrics};
 use alloy_otlp_core::{join_otlp, otlp_part};
@@ -64,6 +66,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// A message whose sender waits for an answer.
 struct Waiting {
     batch: OtlpBatch,
+    attempt: Attempt,
     answer: oneshot::Sender<Result<(), ConsumeError>>,
 }
 
@@ -152,7 +155,7 @@ impl Consumer<OtlpBatch> for Shared {
         }
         let (answer, answered) = oneshot::channel();
         let closed = || ConsumeError::Closed { by: self.id.to_string(), reason: "it is stopping".to_owned() };
-        let waiting = Waiting { batch: batch.clone(), answer };
+        let waiting = Waiting { batch: batch.clone(), attempt: Attempt::current(), answer };
         self.doors[batch.signal as usize].send(waiting).await.map_err(|_| closed())?;
         answered.await.unwrap_or_else(|_| Err(closed()))
     }
@@ -202,30 +205,36 @@ async fn fill(sizes: Sizes, shared: &Shared, mut inbox: mpsc::Receiver<Waiting>,
         };
         let sent = if is_full { &shared.sent_full } else { &shared.sent_late };
         sent.fetch_add(1, Ordering::Relaxed);
-        send(sizes, shared, all).await;
+        // A sender that no longer waits has given up, and will send its message again.
+        all.retain(|waiting| waiting.attempt == Attempt::Last || !waiting.answer.is_closed());
+        // A refusal means something else for each kind of attempt, so only messages of one kind are joined.
+        while let Some(attempt) = all.first().map(|waiting| waiting.attempt) {
+            let same = all.extract_if(.., |waiting| waiting.attempt == attempt).collect();
+            attempt.scope(send(sizes, shared, same)).await;
+        }
     }
 }
 
 async fn send(sizes: Sizes, shared: &Shared, all: Vec<Waiting>) {
     let batches: Vec<OtlpBatch> = all.iter().map(|waiting| waiting.batch.clone()).collect();
     let Some(joined) = join_otlp(&batches) else { return };
-    let output = shared.output();
+    let output = shared.output().of(joined.signal).clone();
     let mut result = Ok(());
     let max = if sizes.max == 0 { u32::MAX } else { sizes.max };
-    let mut from = 0;
-    while result.is_ok() && (from < joined.items || from == 0) {
+    let (mut from, is_last) = (0, Attempt::current() == Attempt::Last);
+    while (result.is_ok() || is_last) && (from < joined.items || from == 0) {
         let to = from.saturating_add(max).min(joined.items);
         let part = if to - from == joined.items { joined.clone() } else { otlp_part(&joined, from, to) };
         // The histogram is made for seconds: an item counts as one.
         shared.sizes.observe(Duration::from_secs((to - from).into()));
-        result = output.offer(&part).await;
+        let taken = if from == 0 { output.hand_on(&part).await } else { output.complete(&part).await };
+        result = result.and(taken);
         if batches.len() > 1 || to - from < joined.items {
             tell(&batches, &part);
         }
         from = to.max(1);
     }
     for waiting in all {
-        // A sender that no longer waits has given up and will send its message again.
         let _ = waiting.answer.send(result.clone());
     }
 }

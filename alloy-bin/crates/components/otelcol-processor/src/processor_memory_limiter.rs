@@ -8,7 +8,9 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
+use alloy_component::{
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export,
+};
 use alloy_config::{Body, ByteSize, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
 
@@ -178,7 +180,8 @@ impl Component for ProcessorMemoryLimiter {
 impl Consumer<OtlpBatch> for Gate {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let used = self.used.load(Ordering::Relaxed);
-        if used >= self.soft {
+        // The sender of a committed batch would wait with it in memory.
+        if used >= self.soft && Attempt::current() != Attempt::Committed {
             self.refused.fetch_add(batch.items.into(), Ordering::Relaxed);
             let reason = format!(
                 "the agent has {} MiB of memory, and {} MiB are the soft limit",

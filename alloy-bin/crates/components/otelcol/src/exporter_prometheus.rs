@@ -22,7 +22,8 @@ use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
 use crate::otlp::DebugMetrics;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Fanout, MetricsReceiver, OtelConsumer, export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, MetricsReceiver, OtelConsumer,
+    export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
@@ -199,7 +200,8 @@ impl Bridge {
     async fn write(&self, batch: &OtlpBatch, share: Option<Share>) -> Result<(), ConsumeError> {
         let writer = share.map_or(Writer::Single, |share| share.writer);
         let ActiveSettings { options, next } = self.now();
-        let (mut dropped, mut reason) = (0, "");
+        let (mut dropped, mut reason, mut is_begun) = (0, "", false);
+        let (attempt, mut result) = (Attempt::current(), Ok(()));
         for (index, mut resource) in Resource::all(&batch.body).enumerate() {
             if let Some(share) = share {
                 resource.lane = shared_lane(resource.lane ^ share.destination);
@@ -217,15 +219,24 @@ impl Bridge {
             }
             let mut taken = Ok(());
             if !translated.samples.is_empty() {
-                taken = next.offer(&translated.samples).await;
+                let samples = &translated.samples;
+                taken = match (is_begun, share, attempt) {
+                    (false, ..) | (.., Attempt::Last) => next.hand_on(samples).await,
+                    (true, None, _) => next.complete(samples).await,
+                    // If the reserve is full too, another member writes the same samples.
+                    (true, Some(_), _) => Attempt::Committed.scope(next.hand_on(samples)).await,
+                };
+                is_begun = true;
                 if was_read.load(Ordering::Relaxed) {
                     known_series.was_read();
                 }
             }
             turn.known_series.insert(resource.lane, known_series, Instant::now());
-            // If a later resource is refused, the sender repeats the whole message. The repeated
-            // message gives the same samples, so no series gets a value twice.
-            taken?;
+            match attempt {
+                // Receivers that have room get the other resources too.
+                Attempt::Last => result = result.and(taken),
+                _ => taken?,
+            }
             self.samples.fetch_add(translated.samples.len() as u64, Ordering::Relaxed);
             if !translated.additions.is_empty() {
                 self.deltas.write().unwrap_or_else(PoisonError::into_inner).commit(translated.additions);
@@ -237,7 +248,7 @@ impl Bridge {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
             batch.dropped.note(dropped, reason);
         }
-        Ok(())
+        result
     }
 
     /// Returns a hash of all settings that determine the series and their endpoints, unless a receiver is being replaced.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use crate::otlp::Output;
-use alloy_component::Context;
+use alloy_component::{Attempt, Context};
 use alloy_formats::telemetry::{OtlpBatch, metrics};
 
 /// The largest number of messages that wait for consumers without room.
@@ -61,7 +61,8 @@ impl Summaries {
         loop {
             let next = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).front().cloned();
             let Some(next) = next else { return };
-            if let Err(error) = output.offer(&next).await {
+            // This may run in the task of a sender of spans, whose attempt does not apply to these metrics.
+            if let Err(error) = Attempt::Repeatable.scope(output.offer(&next)).await {
                 tracing::warn!(component_id = id, %error, "metrics of spans are sent later");
                 return;
             }

@@ -103,7 +103,7 @@ impl Component for Enrich {
 impl Consumer<SampleBatch> for Receiver {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let now = self.now();
-        now.next.offer(&now.enrich(batch)).await
+        now.next.hand_on(&now.enrich(batch)).await
     }
 
     async fn durable(&self) {

@@ -122,7 +122,7 @@ impl Consumer<SampleBatch> for Receiver {
     async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
         let now = self.now();
         let kept = now.relabeler.relabel_known(batch, Instant::now());
-        if kept.is_empty() { Ok(()) } else { now.next.offer(&kept).await }
+        if kept.is_empty() { Ok(()) } else { now.next.hand_on(&kept).await }
     }
 
     async fn durable(&self) {

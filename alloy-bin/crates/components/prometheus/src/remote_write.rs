@@ -20,8 +20,8 @@ use tokio::time::{MissedTickBehavior, interval_at};
 
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_delivery::{
-    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Retry, Sink, SinkArguments, SinkComponent,
-    WalBlock,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Retry, Sink, SinkArguments,
+    SinkComponent, WalBlock,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
@@ -146,7 +146,7 @@ impl SinkArguments for Arguments {
         })?;
         Ok(Endpoints {
             id: context.id.clone(),
-            all,
+            all: all.when_full(self.wal.when_full),
             families: Families::default(),
             taken: Taken::default(),
             destination: self.destination(),
@@ -200,32 +200,20 @@ impl Sink for Endpoints {
         &self.all
     }
 
-    /// Stores the batch in the log of each endpoint. Each log has its own limit: a full log loses
-    /// the batch (and counts it) without delaying the other endpoints. An error is returned only if
-    /// all logs refuse the batch.
     async fn store(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        let mut refused = None;
-        let mut taken = false;
-        let mut made = Made::default();
         // The metadata of known series was noted with an earlier batch.
         if batch.points().is_none() {
             self.families.note(batch.metadata(), Instant::now());
         }
-        for (outbox, state) in self.all.iter() {
+        let mut made = Made::default();
+        let make = |(outbox, state): &(Outbox, EndpointState)| {
             let message = if outbox.wants_newer() { Message::Second } else { Message::First };
-            let pieces = state.shaping.pieces(batch, message, &mut made);
-            match outbox.accept(pieces).await {
-                Ok(()) => taken = true,
-                Err(error) => refused = Some(error),
-            }
-        }
-        match refused {
-            Some(error) if !taken => Err(error.refusal(&self.id)),
-            _ => {
-                self.taken.note(batch, Instant::now());
-                Ok(())
-            }
-        }
+            state.shaping.pieces(batch, message, &mut made)
+        };
+        let pieces: Vec<Arc<Vec<Piece>>> = self.all.iter().map(make).collect();
+        self.all.store(&self.id, |endpoint| &pieces[endpoint]).await?;
+        self.taken.note(batch, Instant::now());
+        Ok(())
     }
 
     fn destination(&self) -> Option<String> {
@@ -249,7 +237,7 @@ impl Sink for Endpoints {
                     counter("prometheus_remote_storage_samples_retried_total") = metrics.retried_items,
                     /// Samples not taken because the log had no room, or not sent because of sample_age_limit.
                     counter("prometheus_remote_storage_samples_dropped_total", reason = ["log_full", "too_old"]) =
-                        [&metrics.refused_items, &metrics.expired_items],
+                        [metrics.not_taken_items(), metrics.expired_items.load(Ordering::Relaxed)],
                     /// Families that were described to the endpoint apart from samples.
                     counter("prometheus_remote_storage_metadata_total") = state.sent_metadata,
                     /// 1: the endpoint does not take remote-write 2.0 and gets 1.0.

@@ -122,6 +122,7 @@ impl SinkArguments for Arguments {
         let all = Group::open(&self.endpoints, context, |endpoint| {
             Ok((endpoint.options(&self.wal, context)?, ()))
         })?;
+        let all = all.when_full(self.wal.when_full);
         Ok(Endpoints { id: context.id.clone(), external_labels: self.external_labels.clone(), all })
     }
 }
@@ -135,11 +136,9 @@ impl Sink for Endpoints {
         &self.all
     }
 
-    /// Profiles are not dropped if the log of one endpoint is full: the batch waits for room, and so
-    /// does its source.
     async fn store(&self, batch: &ProfileBatch) -> Result<(), ConsumeError> {
         let pieces: Vec<Piece> = batch.profiles.iter().map(|profile| self.piece(profile)).collect();
-        self.all.accept_all(&pieces).await.map_err(|error| error.refusal(&self.id))
+        self.all.store(&self.id, |_| &pieces).await
     }
 
     fn collect(&self, page: &mut Page) {

@@ -18,6 +18,8 @@ use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
 /// 4. If the future is dropped before it completes, the batch may or may not have been taken.
 /// 5. When `durable` returns, everything that was taken before the call survives a power loss.
 ///    Cancelling `durable` is safe.
+/// 6. A consumer that can be full keeps a reserve for batches that another consumer has taken already; see
+///    [`Attempt`](crate::Attempt).
 #[async_trait]
 pub trait Consumer<B>: Send + Sync + 'static {
     /// Accepts the batch, or returns the reason why not.

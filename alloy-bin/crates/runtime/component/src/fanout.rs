@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{ConsumeError, Consumer, Unfinished};
+use crate::{Attempt, Branches, ConsumeError, Consumer, Unfinished};
 
-/// The back-off after a refusal: it doubles from the first value to the last. Refusals are rare and
-/// last long (a full log).
-const WAIT: std::ops::Range<Duration> = Duration::from_millis(50)..Duration::from_secs(2);
+/// The longest time that a batch which some receivers have taken waits for one that is closed. A component that is
+/// replaced is back within seconds.
+const CLOSED_PATIENCE: Duration = Duration::from_secs(30);
 
 /// All receivers of one `forward_to`.
 #[derive(Clone)]
 pub struct Fanout<B> {
     receivers: Arc<[Arc<dyn Consumer<B>>]>,
+    branches: Branches,
 }
 
 impl<B: Sync + 'static> Fanout<B> {
     /// A fan-out to these receivers, in this order.
     pub fn new(receivers: Vec<Arc<dyn Consumer<B>>>) -> Self {
-        Fanout { receivers: receivers.into() }
+        Fanout { branches: Branches::new(receivers.len(), CLOSED_PATIENCE), receivers: receivers.into() }
     }
 
     /// True if there are no receivers.
@@ -74,47 +75,33 @@ impl<B: Sync + 'static> Fanout<B> {
         self.receivers.iter().map(|receiver| receiver.unfinished(batch)).fold(None, Unfinished::both)
     }
 
-    /// Passes on a batch for a caller that can itself refuse the batch. Only the first receiver may
-    /// refuse it. Once the first has taken it, a refusal would lead to a duplicate there, so this
-    /// function retries the other receivers until they take it.
+    /// Passes on a batch for a caller that can itself refuse the batch: all receivers take it, or none. See
+    /// [`Branches::hand_on`].
     pub async fn hand_on(&self, batch: &B) -> Result<(), ConsumeError> {
-        let Some((first, others)) = self.receivers.split_first() else { return Ok(()) };
-        first.consume(batch).await?;
-        for receiver in others {
-            insist(receiver, batch, &|_| ()).await;
+        match &*self.receivers {
+            [only] => only.consume(batch).await,
+            all => self.branches.hand_on(|branch| all[branch].consume(batch)).await,
         }
-        Ok(())
     }
 
-    /// Offers the batch to each receiver once. Returns the first error after all receivers were asked.
+    /// Passes on a later part of what the caller has begun with [`Fanout::hand_on`]. This waits for room: after a
+    /// refusal, the sender would repeat the first part too.
+    pub async fn complete(&self, batch: &B) -> Result<(), ConsumeError> {
+        self.branches.complete(|branch| self.receivers[branch].consume(batch)).await
+    }
+
+    /// Offers the batch to each receiver once, for a source that drops what is refused. Returns the first error after
+    /// all receivers were asked.
     pub async fn offer(&self, batch: &B) -> Result<(), ConsumeError> {
-        let mut result = Ok(());
-        for receiver in self.receivers.iter() {
-            result = result.and(receiver.consume(batch).await);
-        }
-        result
+        Attempt::Last.scope(self.hand_on(batch)).await
     }
 
-    /// Delivers the batch to each receiver, and retries as long as a receiver refuses it: this is
-    /// the back-pressure for sources that can wait. `refused` is called for each refusal. Receivers
-    /// that took the batch are not asked again.
+    /// Repeats the batch until all receivers have taken it once: this is the back-pressure for sources that can wait.
+    /// `refused` is called for each refusal that makes the source wait.
     pub async fn deliver(&self, batch: &B, refused: impl Fn(&ConsumeError) + Send + Sync) {
-        for receiver in self.receivers.iter() {
-            insist(receiver, batch, &refused).await;
-        }
+        self.branches.deliver(|branch| self.receivers[branch].consume(batch), refused).await;
     }
 }
 
-/// Offers the batch until the receiver takes it.
-async fn insist<B: 'static>(
-    receiver: &Arc<dyn Consumer<B>>,
-    batch: &B,
-    refused: &(impl Fn(&ConsumeError) + Sync),
-) {
-    let mut wait = WAIT.start;
-    while let Err(error) = receiver.consume(batch).await {
-        refused(&error);
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(WAIT.end);
-    }
-}
+#[cfg(test)]
+mod tests;

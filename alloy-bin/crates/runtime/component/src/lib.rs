@@ -5,6 +5,7 @@
 //! | `component.rs` | the trait `Component`, its `Context` and `Registration` |
 //! | `consumer.rs` | the trait `Consumer`: how a batch passes from one component to the next |
 //! | `fanout.rs` | the receivers of one `forward_to` |
+//! | `branches.rs`, `attempt.rs` | all destinations take a batch, or none; what a refusal would cause |
 //! | `values.rs` | receivers as values of a configuration |
 //! | `target.rs`, `targets.rs` | targets, and targets as values of a configuration |
 //! | `tap.rs`, `watcher.rs` | live debugging: batches that pass a receiver are shown to watchers |
@@ -16,6 +17,8 @@
 //! | `readers.rs`, `positions.rs` | the tasks that read a component's sources, and their saved positions |
 #![forbid(unsafe_code)]
 
+mod attempt;
+mod branches;
 mod changes;
 mod component;
 mod consumer;
@@ -32,6 +35,8 @@ mod targets;
 mod values;
 mod watcher;
 
+pub use attempt::Attempt;
+pub use branches::Branches;
 pub use changes::{Changes, News};
 pub use component::{Component, Context, Exports, Health, Refusal, Registration, Removal, Running};
 pub use consumer::{

@@ -9,7 +9,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use super::options::{Batching, Dialect, Endpoint, LogLimits, OnTooManyRequests, Options, Retry};
 use super::succession;
 use super::unowned::Unowned;
-use alloy_config::{Body, ByteSize, Decode, Secret, always, check_backoff, ignore_with_warning};
+use alloy_config::{
+    Body, ByteSize, ConversionError, Decode, FromValue, Secret, Value, always, check_backoff,
+    ignore_with_warning,
+};
 use alloy_http::{HttpClientOptions, checked_url, parse_url};
 
 /// The attributes of an `endpoint` block that are the same for every kind of endpoint.
@@ -199,11 +202,13 @@ pub(super) fn folder(name: &str) -> String {
 pub struct WalSettings {
     /// The limits of each endpoint's log.
     pub block: WalBlock,
+    /// The treatment of new data while a log is full.
+    pub when_full: WhenFull,
 }
 
 impl Decode for WalSettings {
     fn decode(body: &mut Body<'_>) -> Self {
-        WalSettings { block: WalBlock::decode(body) }
+        WalSettings { block: WalBlock::decode(body), when_full: body.optional("when_full", WhenFull::Refuse) }
     }
 }
 
@@ -212,6 +217,23 @@ impl std::ops::Deref for WalSettings {
 
     fn deref(&self) -> &WalBlock {
         &self.block
+    }
+}
+
+/// The treatment of new data while an endpoint's log is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum WhenFull {
+    /// The data is refused, so that its source waits or repeats it.
+    #[default]
+    Refuse,
+    /// The endpoint is optional: the data is dropped and counted, and its source goes on.
+    Drop,
+}
+
+impl FromValue for WhenFull {
+    fn from_value(value: &Value) -> Result<Self, ConversionError> {
+        ConversionError::one_of(value, &[("refuse", WhenFull::Refuse), ("drop", WhenFull::Drop)])
     }
 }
 

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -20,7 +21,7 @@ use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::accepting::first_group;
+pub(super) use self::accepting::{first_group, items};
 use super::bases::{self, Bases};
 use super::budget;
 use super::keeper::Keeper;
@@ -57,6 +58,8 @@ pub(super) struct EndpointLog {
     consumer: ConsumerId,
     /// The records that others refer to, if the log has such records.
     bases: Option<(Bases, WithPoints)>,
+    /// True if data that the log refuses is dropped.
+    is_optional: AtomicBool,
     /// The number of records that limits had dropped before the log was opened.
     dropped_before: u64,
     /// Notifies its receivers of each acknowledgement.
@@ -174,6 +177,7 @@ impl EndpointLog {
             note: AsyncMutex::default(),
             consumer,
             bases,
+            is_optional: AtomicBool::new(false),
             dropped_before,
             keeper,
             keeper_thread: Mutex::new(Some(handle)),
@@ -206,9 +210,15 @@ impl EndpointLog {
 
     /// Waits until all accepted records are synced. If they cannot be synced, because the log has
     /// failed or its last sync before the close failed, this waits forever. A caller that gives up
-    /// has no guarantee.
+    /// has no guarantee. Nobody waits for an optional log that cannot be written.
     pub(super) async fn durable(&self) {
-        if !self.reached(self.wal.watermarks().written, |watermarks| watermarks.durable).await {
+        let mut trouble = self.disk_trouble();
+        let is_durable = tokio::select! {
+            biased;
+            reached = self.reached(self.wal.watermarks().written, |watermarks| watermarks.durable) => reached,
+            _ = trouble.wait_for(Option::is_some), if self.is_optional() => false,
+        };
+        if !is_durable && !self.is_optional() {
             std::future::pending().await
         }
     }
@@ -320,6 +330,9 @@ impl EndpointLog {
                 gauge("alloy_wal_unwritable") = self.disk_trouble().borrow().is_some(),
                 /// Samples, lines or items that were refused because the log had no room.
                 counter("alloy_wal_refused_items_total") = self.figures.refused_items,
+                /// Samples, lines or items that an optional endpoint has lost because its log had no room.
+                counter("alloy_wal_dropped_items_total") =
+                    self.is_optional().then(|| self.figures.refused_items.load(Ordering::Relaxed)),
             }
         });
     }

@@ -1,5 +1,6 @@
 //! The endpoints of one component, for operations on all of them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::unowned::Unowned;
-use super::{EndpointBlock, Error, Options, Outbox, Piece};
-use alloy_component::{Context, Health, Removal};
+use super::{EndpointBlock, Error, Options, Outbox, Piece, WhenFull};
+use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
@@ -22,6 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct Group<X> {
     members: Vec<(Outbox, X)>,
+    branches: Branches,
     unowned: Vec<Unowned>,
     health: Health,
     removal: Removal,
@@ -32,7 +34,16 @@ impl<X> Group<X> {
     /// Creates a group of these endpoints, in this order. `unowned` are logs of the component that
     /// belong to none of them.
     pub fn new(members: Vec<(Outbox, X)>, unowned: Vec<Unowned>) -> Self {
-        Group { members, unowned, health: Health::default(), removal: Removal::default(), ownership: None }
+        // A closed log never opens again.
+        let branches = Branches::new(members.len(), Duration::ZERO);
+        Group {
+            members,
+            branches,
+            unowned,
+            health: Health::default(),
+            removal: Removal::default(),
+            ownership: None,
+        }
     }
 
     /// Opens the logs of a component's `endpoint` blocks. `describe` returns the options of an endpoint
@@ -69,18 +80,47 @@ impl<X> Group<X> {
         Group { ownership, ..self.of_component(context.health.clone(), context.removal.clone()) }
     }
 
+    /// Sets the treatment of new data while a log is full.
+    pub fn when_full(self, when_full: WhenFull) -> Self {
+        self.members.iter().for_each(|(outbox, _)| outbox.endpoint_log.set_when_full(when_full));
+        self
+    }
+
     /// The endpoints.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &(Outbox, X)> {
         self.members.iter()
     }
 
-    /// Stores the pieces in the log of every endpoint, for sources that can wait. Only the first
-    /// endpoint may refuse them for lack of room: after a later refusal, it would get them twice.
+    /// Stores the same pieces in the log of every endpoint; see [`Group::store`].
     pub async fn accept_all(&self, pieces: &[Piece]) -> Result<(), Error> {
-        for (place, (outbox, _)) in self.members.iter().enumerate() {
-            outbox.accept_all(pieces, place > 0).await?;
-        }
-        Ok(())
+        self.store("", |_| pieces).await.map_err(|error| match error {
+            ConsumeError::Full { reason, .. } => Error::Full(reason),
+            ConsumeError::Closed { reason, .. } => Error::Failed(reason),
+            other => Error::Failed(other.to_string()),
+        })
+    }
+
+    /// Stores a batch in the logs of all endpoints, or of none. `pieces` returns its records for the endpoint with this
+    /// index, and `by` names the component in errors.
+    ///
+    /// If the source does not repeat the batch, each log that has room takes it, and the result is an error only if
+    /// none has.
+    pub async fn store<'p>(
+        &self,
+        by: &str,
+        pieces: impl Fn(usize) -> &'p [Piece],
+    ) -> Result<(), ConsumeError> {
+        let is_stored = &AtomicBool::new(false);
+        let store = |index: usize| {
+            let (outbox, pieces) = (&self.members[index].0, pieces(index));
+            async move {
+                outbox.store(pieces).await.map_err(|error| error.refusal(by))?;
+                is_stored.fetch_or(!pieces.is_empty(), Ordering::Relaxed);
+                Ok(())
+            }
+        };
+        let result = self.branches.hand_on(store).await;
+        if Attempt::current() == Attempt::Last && is_stored.load(Ordering::Relaxed) { Ok(()) } else { result }
     }
 
     /// Runs all outboxes until `stop` is cancelled; see [`Outbox::run`]. Meanwhile the component's

@@ -83,7 +83,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::ConsumeError;
+use alloy_component::{Attempt, ConsumeError};
 use alloy_formats::telemetry::{Collect, Page, metrics};
 use alloy_ownership::{Ownership, Relay};
 pub use group::Group;
@@ -91,7 +91,7 @@ pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
 
 pub use clearance::{Clear, Clearance};
 
-pub use block::{EndpointBlock, WalBlock, WalSettings};
+pub use block::{EndpointBlock, WalBlock, WalSettings, WhenFull};
 pub use budget::{MaxSize, limit_logs};
 pub use flush_limit::FlushLimit;
 pub use journal::{Journal, Staged, StoredRecord};
@@ -108,7 +108,7 @@ pub use unowned::{Unowned, UnownedLogs};
 // Released names.
 pub use journal::StoredRecord as Found;
 
-use endpoint_log::EndpointLog;
+use endpoint_log::{EndpointLog, items};
 use leaving::Leaving;
 use logs::Logs;
 use sender::Sender;
@@ -187,8 +187,9 @@ impl Outbox {
     /// together they are larger than one batch of the log (half a segment); if a later part is
     /// refused, it is counted as refused and the result is still `Ok`.
     pub async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
-        if let Some(error) = self.logs.lack_of_room().map(Error::Full) {
-            self.endpoint_log.refused(pieces.iter().map(|piece| u64::from(piece.items)).sum(), &error);
+        let lack_of_room = self.logs.lack_of_room().filter(|_| Attempt::current() != Attempt::Committed);
+        if let Some(error) = lack_of_room.map(Error::Full) {
+            self.endpoint_log.refused(items(pieces), &error);
             return Err(error);
         }
         let Some(clearance) = self.sender.clearance() else { return self.endpoint_log.accept(pieces).await };
@@ -210,34 +211,69 @@ impl Outbox {
     ///
     /// A piece that is larger than the largest batch of the log is dropped and counted.
     pub async fn accept_all(&self, pieces: &[Piece], mut is_begun: bool) -> Result<(), Error> {
-        let bytes_max = self.sender.options.log.batch_bytes();
-        let mut rest = pieces;
-        while !rest.is_empty() {
-            let (group, behind) = rest.split_at(endpoint_log::first_group(rest, bytes_max));
-            rest = behind;
-            if let [piece] = group
-                && piece.body.len() > bytes_max
-            {
-                tracing::warn!(
-                    endpoint = self.name(),
-                    bytes = piece.body.len(),
-                    bytes_max,
-                    "dropped what is larger than half a segment of the log"
-                );
-                self.figures().rejected(piece.items.into(), Rejection::TooLarge);
-                continue;
-            }
+        for group in self.groups(pieces) {
             while let Err(error) = self.accept(group).await {
                 if !is_begun || matches!(error, Error::Failed(_)) {
                     return Err(error);
                 }
-                let items = group.iter().map(|piece| u64::from(piece.items)).sum();
-                metrics::add(&self.figures().offered_again_items, items);
+                metrics::add(&self.figures().offered_again_items, items(group));
                 tokio::time::sleep(FULL_WAIT).await;
             }
             is_begun = true;
         }
         Ok(())
+    }
+
+    /// Stores the pieces of a batch that a component has got, under the conditions of its [`Attempt`].
+    async fn store(&self, pieces: &[Piece]) -> Result<(), Error> {
+        let (log, attempt) = (&self.endpoint_log, Attempt::current());
+        if log.is_optional() {
+            let stored = self.accept_what_fits(pieces).await;
+            // If the log is closed, the component's successor gets the batch.
+            return if log.is_closed() { stored } else { Ok(()) };
+        }
+        if let Some(error) = log.lack_of_reserve(pieces) {
+            if attempt != Attempt::Committed {
+                log.refused(items(pieces), &error);
+                return Err(error);
+            }
+            metrics::add(&self.figures().offered_again_items, items(pieces));
+        }
+        match attempt {
+            Attempt::Last => self.accept_what_fits(pieces).await,
+            _ => self.accept_all(pieces, false).await,
+        }
+    }
+
+    /// Stores the pieces for which there is room now, and returns the first refusal.
+    async fn accept_what_fits(&self, pieces: &[Piece]) -> Result<(), Error> {
+        let mut result = Ok(());
+        for group in self.groups(pieces) {
+            result = result.and(self.accept(group).await);
+        }
+        result
+    }
+
+    /// Divides the pieces into batches of the log. A piece that is too large for one is dropped and counted.
+    fn groups<'p>(&self, mut rest: &'p [Piece]) -> impl Iterator<Item = &'p [Piece]> {
+        let bytes_max = self.sender.options.log.batch_bytes();
+        std::iter::from_fn(move || {
+            loop {
+                let group = rest.split_off(..endpoint_log::first_group(rest, bytes_max))?;
+                let bytes = group[0].body.len();
+                if bytes <= bytes_max {
+                    return Some(group);
+                }
+                let endpoint = self.name();
+                tracing::warn!(
+                    endpoint,
+                    bytes,
+                    bytes_max,
+                    "dropped what is larger than half a segment of the log"
+                );
+                self.figures().rejected(items(group), Rejection::TooLarge);
+            }
+        })
     }
 
     /// Waits until everything that was accepted before the call is synced to the device.
@@ -376,7 +412,8 @@ impl Outbox {
     /// An outage that may end by itself, of the endpoint or of a full log; `None` if there is none.
     fn delay(&self) -> Option<String> {
         let refusal = self.endpoint_log.refusal().borrow().clone();
-        let refusal = refusal.map(|(_, reason)| format!("new data is refused: {reason}"));
+        let fate = if self.endpoint_log.is_optional() { "dropped" } else { "refused" };
+        let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
         let outage = self.sender.standing().delay();
         let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the log"));
         let delays: Vec<String> =

@@ -29,7 +29,7 @@ pub(super) fn is_sibling_open(directory: &Path) -> bool {
 /// Returns false if a log of this process would probably refuse data: it is full, or its disk cannot be written.
 pub fn logs_have_room() -> bool {
     let open: Vec<_> = lock().iter().filter_map(|(_, endpoint_log)| endpoint_log.upgrade()).collect();
-    open.iter().all(|endpoint_log| endpoint_log.has_room())
+    open.iter().all(|endpoint_log| endpoint_log.is_optional() || endpoint_log.has_room())
 }
 
 fn lock() -> MutexGuard<'static, Vec<(PathBuf, Weak<EndpointLog>)>> {

@@ -6,6 +6,7 @@ mod chaos;
 mod cleared;
 mod closed;
 mod cluster;
+mod group;
 mod journal;
 mod killed;
 mod newer;

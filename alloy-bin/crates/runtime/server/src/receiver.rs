@@ -202,11 +202,8 @@ impl<A: PushApi> Push<A> {
         for (place, (lane, items, batch)) in batches.into_iter().enumerate() {
             let lane = self.lanes().iter().position(|known| *known == lane).unwrap_or_default();
             let _turn = self.intake.turns[lane].lock().await;
-            if place == 0 {
-                next.hand_on(batch).await.map_err(|error| self.refused(&error))?;
-            } else {
-                next.deliver(batch, |_| ()).await;
-            }
+            let taken = if place == 0 { next.hand_on(batch).await } else { next.complete(batch).await };
+            taken.map_err(|error| self.refused(&error))?;
             forwarded.fetch_add(items as u64, Relaxed);
         }
         self.accepted();

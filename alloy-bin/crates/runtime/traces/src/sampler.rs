@@ -111,6 +111,12 @@ impl TailSampler {
         self.fits(bytes) && self.undecided.len() < self.limits.traces_max
     }
 
+    /// Returns true if a message of this size exceeds the limit of bytes by at most a quarter. This reserve is for
+    /// messages that another component has taken already.
+    pub fn has_reserve(&self, bytes: usize) -> bool {
+        self.bytes + bytes <= self.limits.bytes_max.saturating_add(self.limits.bytes_max / 4)
+    }
+
     /// A message always fits if there is nothing else.
     fn fits(&self, bytes: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= self.limits.bytes_max

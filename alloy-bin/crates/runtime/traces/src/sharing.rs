@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::repeats::Repeats;
 use crate::{Moving, TraceId, WasOwner};
-use alloy_component::{ConsumeError, Consumer, Context, OtelConsumer};
+use alloy_component::{Attempt, ConsumeError, Consumer, Context, OtelConsumer};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp_core::{check_otlp, group_otlp, otlp_part};
 use alloy_ownership::{Ownership, REQUEST_BYTES_MAX, Recipient, Relay, Route, Sharing, Undelivered};
@@ -229,7 +229,7 @@ impl Consumer<OtlpBatch> for Shared {
             let mut offers = JoinSet::new();
             for (owner, part) in rest.drain(..).flat_map(|part| by_owner(&route, &part)) {
                 let member = owner.map(|index| route.name(index).to_owned());
-                offers.spawn(self.clone().offer(member, part));
+                offers.spawn(Attempt::current().scope(self.clone().offer(member, part)));
             }
             let mut refusal = None;
             while let Some(result) = offers.join_next().await {

@@ -18,7 +18,7 @@ use super::arguments::{Arguments, Output, Server};
 use super::map_files::MapFiles;
 use super::payload::{Form, Payload};
 use super::rate_limit::RateLimit;
-use alloy_component::Fanout;
+use alloy_component::{Branches, ConsumeError, Fanout};
 use alloy_config::Secret;
 use alloy_formats::telemetry::{LogBatch, LogStream, OtlpBatch, Page, metrics, write_metrics};
 use alloy_formats::{Compression, mended_json};
@@ -78,6 +78,8 @@ impl Default for Parsing {
 pub struct Settings {
     logs: Fanout<LogBatch>,
     traces: Fanout<OtlpBatch>,
+    /// The order of the two outputs. The number 0 stands for `traces`.
+    signals: Branches,
     form: Form,
     cors: Option<Cors>,
     api_key: Secret,
@@ -106,6 +108,7 @@ impl PushApi for FaroApi {
         let settings = Settings {
             logs: Fanout::new(logs),
             traces: Fanout::new(traces),
+            signals: Branches::new(2, Duration::ZERO),
             form: Form { format, labels, job: id.to_owned(), maps: MapFiles::new(locations) },
             // The SDK reads after which time it may send again.
             cors: (!origins.is_empty()).then(|| Cors::new(origins, &HEADERS, &["Retry-After"])),
@@ -203,34 +206,43 @@ fn content(push: &Push<FaroApi>, body: Bytes, compression: Compression) -> Resul
     })
 }
 
-/// Hands on the spans and then the lines. If the lines are refused, the page sends both again: a
-/// span that arrives twice is still one span, but a line would be two.
+/// Hands on the spans and the lines, or neither: after a refusal, the page sends both again.
 async fn hand_on(push: &Push<FaroApi>, content: Content) -> Result<(), Refusal> {
-    let Content { mut streams, spans, counts } = content;
-    let api = push.api();
-    if let Some(spans) = &spans
-        && let Err(error) = push.settings().traces.hand_on(spans).await
-    {
-        api.trace_errors.fetch_add(1, Relaxed);
-        return Err(push.refused(&error));
-    }
-    if !streams.is_empty() {
-        let _turn = api.turn.lock().await;
-        let taken_ns = api.times.reserve(streams.iter().map(|stream| stream.entries.len()).sum());
-        let entries = streams.iter_mut().flat_map(|stream| &mut stream.entries);
-        entries.zip(taken_ns..).for_each(|(entry, time_ns)| entry.timestamp_ns = time_ns);
-        let batch = LogBatch { streams, lane: push.lanes()[0], taken_ns, origin: None };
-        if let Err(error) = push.settings().logs.hand_on(&batch).await {
-            api.log_errors.fetch_add(1, Relaxed);
-            return Err(push.refused(&error));
+    let Content { streams, spans, counts } = content;
+    let (api, settings) = (push.api(), push.settings());
+    let (has_both, streams, spans) = (spans.is_some() && !streams.is_empty(), &streams, &spans);
+    let take = |signal: usize| async move {
+        match spans.as_ref().filter(|_| signal == 0) {
+            Some(spans) => settings.traces.hand_on(spans).await.inspect_err(|_| {
+                api.trace_errors.fetch_add(1, Relaxed);
+            }),
+            None => hand_on_lines(push, streams.clone()).await,
         }
-    }
+    };
+    let taken = if has_both { settings.signals.hand_on(take).await } else { take(0).await };
+    taken.map_err(|error| push.refused(&error))?;
     push.accepted();
     for (total, count) in [&api.logs, &api.exceptions, &api.measurements, &api.events].into_iter().zip(counts)
     {
         total.fetch_add(count, Relaxed);
     }
     Ok(())
+}
+
+/// Gives the lines their times, and hands them on.
+async fn hand_on_lines(push: &Push<FaroApi>, mut streams: Vec<LogStream>) -> Result<(), ConsumeError> {
+    if streams.is_empty() {
+        return Ok(());
+    }
+    let api = push.api();
+    let _turn = api.turn.lock().await;
+    let taken_ns = api.times.reserve(streams.iter().map(|stream| stream.entries.len()).sum());
+    let entries = streams.iter_mut().flat_map(|stream| &mut stream.entries);
+    entries.zip(taken_ns..).for_each(|(entry, time_ns)| entry.timestamp_ns = time_ns);
+    let batch = LogBatch { streams, lane: push.lanes()[0], taken_ns, origin: None };
+    push.settings().logs.hand_on(&batch).await.inspect_err(|_| {
+        api.log_errors.fetch_add(1, Relaxed);
+    })
 }
 
 impl Content {

@@ -107,3 +107,33 @@ async fn senders_hear_that_nobody_took_it_and_time_is_enough() {
     assert!(shared.consume(&empty).await.is_ok());
     filling.abort();
 }
+
+#[tokio::test(start_paused = true)]
+async fn messages_keep_their_attempts_and_those_of_senders_that_gave_up_are_not_sent() {
+    #[derive(Default)]
+    struct Attempts(Mutex<Vec<(Attempt, u32)>>);
+    #[async_trait]
+    impl Consumer<OtlpBatch> for Attempts {
+        async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
+            self.0.lock().unwrap().push((Attempt::current(), batch.items));
+            Ok(())
+        }
+    }
+    let ((shared, inbox), attempts) = (shared(&Arc::default()), Arc::new(Attempts::default()));
+    *shared.output.lock().unwrap() = Output::all(attempts.clone());
+    let (one, two, stop) = (logs(1), logs(2), CancellationToken::new());
+    let send = |attempt: Attempt, batch| attempt.scope(shared.consume(batch));
+    assert!(tokio::time::timeout(Duration::from_secs(1), shared.consume(&two)).await.is_err());
+    let sending = async {
+        let _ = tokio::join!(
+            send(Attempt::Last, &one),
+            send(Attempt::Repeatable, &one),
+            send(Attempt::Committed, &two),
+            send(Attempt::Last, &two),
+        );
+        stop.cancel();
+    };
+    tokio::join!(sending, fill(SIZES, &shared, inbox, stop.clone()));
+    let expected = [(Attempt::Last, 3), (Attempt::Repeatable, 1), (Attempt::Committed, 2)];
+    assert_eq!(*attempts.0.lock().unwrap(), expected);
+}

@@ -39,8 +39,8 @@ fn message(second: u64) -> OtlpBatch {
     otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid")
 }
 
-#[tokio::test]
-async fn a_refusal_reaches_the_sender_and_what_it_sends_again_counts_once() {
+#[tokio::test(start_paused = true)]
+async fn a_later_resource_waits_for_room_and_what_the_sender_repeats_counts_once() {
     let script = Arc::new(Script::default());
     let options = PrometheusOptions {
         target_info: true,
@@ -55,13 +55,19 @@ async fn a_refusal_reaches_the_sender_and_what_it_sends_again_counts_once() {
         Bridge::new(Arguments { now, gc_frequency: Duration::from_secs(1), sharing: Sharing::Alone });
     *script.refuses.lock().unwrap() = true;
     let first = message(1);
-    assert!(matches!(bridge.consume(&first).await, Err(ConsumeError::Full { .. })));
+    assert!(tokio::time::timeout(Duration::from_secs(10), bridge.consume(&first)).await.is_err());
     assert_eq!(first.dropped.so_far(), (0, String::new()), "nothing is said of what was not taken");
     *script.refuses.lock().unwrap() = false;
     let again = message(1);
     assert!(bridge.consume(&again).await.is_ok());
     assert_eq!(again.dropped.so_far(), (2, "a point has no time".to_owned()));
-    assert!(bridge.consume(&message(2)).await.is_ok());
+    *script.refuses.lock().unwrap() = true;
+    let making_room = async {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        *script.refuses.lock().unwrap() = false;
+    };
+    let second = message(2);
+    assert!(tokio::join!(bridge.consume(&second), making_room).0.is_ok());
     let taken: Vec<(String, f64)> = std::mem::take(&mut script.taken.lock().unwrap());
     let expected = [("one", 1.0), ("one", 1.0), ("two", 1.0), ("one", 2.0), ("two", 2.0)];
     assert_eq!(taken, expected.map(|(job, value)| (job.to_owned(), value)));

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderName, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
-use alloy_delivery::WalSettings;
+use alloy_delivery::{WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;
 use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
 use alloy_otlp_core::Packing;
@@ -36,6 +36,11 @@ impl Common {
             wal: body.block("wal").unwrap_or_default(),
         }
     }
+
+    /// Returns the treatment of new data while a log is full. An exporter without retries is optional.
+    pub(super) fn when_full(&self) -> WhenFull {
+        if self.retry.is_enabled { self.wal.when_full } else { WhenFull::Drop }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -52,6 +57,7 @@ pub(super) struct Batch {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct RetryBlock {
+    is_enabled: bool,
     pub(super) initial: Duration,
     pub(super) max: Duration,
 }
@@ -107,7 +113,7 @@ impl Decode for Batch {
 
 impl Default for RetryBlock {
     fn default() -> Self {
-        RetryBlock { initial: Duration::from_secs(5), max: Duration::from_secs(30) }
+        RetryBlock { is_enabled: true, initial: Duration::from_secs(5), max: Duration::from_secs(30) }
     }
 }
 
@@ -120,10 +126,10 @@ impl Decode for RetryBlock {
         );
         let kept =
             "data is kept until the endpoint has it; max_keepalive_time in the block wal can limit that";
-        alloy_config::always(body, "enabled", true, kept);
         alloy_config::always(body, "max_elapsed_time", Duration::ZERO, kept);
         let default = RetryBlock::default();
         let retry = RetryBlock {
+            is_enabled: body.optional("enabled", true),
             initial: body.optional("initial_interval", default.initial),
             max: body.optional("max_interval", default.max),
         };

@@ -131,7 +131,8 @@ impl Exporter {
         let piece_bytes_max = (common.wal.limits.segment_bytes / 2) as usize - RECORD_BYTES;
         let max_items = common.queue.batch.max_items as u32;
         let split = balance.map(|balance| balance.split);
-        Ok(Exporter { id, packing, max_items, piece_bytes_max, split, all: Group::new(all, Vec::new()) })
+        let all = Group::new(all, Vec::new()).when_full(common.when_full());
+        Ok(Exporter { id, packing, max_items, piece_bytes_max, split, all })
     }
 
     /// Opens the logs of a component.
@@ -223,9 +224,6 @@ impl Sink for Exporter {
     }
 
     async fn store(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-        let Some((outbox, _)) = self.all.iter().find(|(_, signal)| *signal == batch.signal) else {
-            return Ok(());
-        };
         if batch.items == 0 {
             return Ok(());
         }
@@ -239,7 +237,7 @@ impl Sink for Exporter {
             }
             fits
         });
-        outbox.accept_all(&pieces, false).await.map_err(|error| error.refusal(&self.id))
+        self.all.store(&self.id, |log| if Signal::ALL[log] == batch.signal { &pieces } else { &[] }).await
     }
 
     fn collect(&self, page: &mut Page) {

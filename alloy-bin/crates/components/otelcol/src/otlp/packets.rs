@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::ingest::Ingest;
+use alloy_component::Attempt;
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_go_compat::address::wildcard_addresses;
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
@@ -100,8 +101,8 @@ impl Packets {
             for of_client in packets.chunk_by(|one, next| one.client == next.client) {
                 let Some(mut batch) = join_otlp(of_client) else { continue };
                 batch.client = of_client[0].client;
-                let count =
-                    if ingest.pass_on(&batch, PATIENCE).await.is_ok() { &self.taken } else { &self.refused };
+                let taken = Attempt::Last.scope(ingest.pass_on(&batch, PATIENCE)).await;
+                let count = if taken.is_ok() { &self.taken } else { &self.refused };
                 count.fetch_add(of_client.len() as u64, Ordering::Relaxed);
             }
             packets.clear();

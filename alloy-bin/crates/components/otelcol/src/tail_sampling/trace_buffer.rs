@@ -15,12 +15,12 @@ use super::metrics::collect;
 use super::{Settings, records};
 use crate::otlp::Output;
 use crate::ottl::Complaints;
-use alloy_component::{ConsumeError, Consumer, Context, Health, Removal};
+use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Removal};
 use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
 use alloy_ownership::Sharing;
-use alloy_traces::{Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
+use alloy_traces::{Kept, Moving, Owner, Record, Shared, TailSampler, TraceId, WasOwner, read_moved};
 
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(200);
@@ -33,6 +33,12 @@ const RETURN_WAIT: Duration = Duration::from_secs(10);
 const STALL: Duration = Duration::from_millis(1500);
 /// The time after such a pause in which no trace is decided, for the same reason as after a start.
 const STALL_WAIT: Duration = Duration::from_secs(5);
+/// The wait before refused traces are offered again.
+const RETRY_WAIT: Duration = Duration::from_millis(500);
+/// The time for which sampled traces wait for the next component before this one is unhealthy.
+const WAITING_PATIENCE: Duration = Duration::from_secs(2);
+/// The time for which they wait when the component stops. Then they stay in the log for the next start.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The traces of a component, and their way in and out.
 pub(crate) struct TraceBuffer {
@@ -55,6 +61,8 @@ struct State {
     output: Output,
     blocks: bool,
     drops_pending: bool,
+    /// Set while sampled traces are passed on: the beginning of that, and the last refusal.
+    waiting: Option<(Instant, Option<ConsumeError>)>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,7 +94,14 @@ impl TraceBuffer {
         Ok(TraceBuffer {
             complaints: Complaints::new(context.id.clone()),
             id: context.id.clone(),
-            state: Mutex::new(State { sampler, phase: Phase::Open, output, blocks, drops_pending }),
+            state: Mutex::new(State {
+                sampler,
+                phase: Phase::Open,
+                output,
+                blocks,
+                drops_pending,
+                waiting: None,
+            }),
             journal,
             health: context.health.clone(),
             removal: context.removal.clone(),
@@ -139,8 +154,9 @@ impl TraceBuffer {
             finished.cancel();
             decisions
         };
-        // The log keeps the decisions for the next start, because they are still held when it is closed.
-        let (_decisions, ()) = tokio::join!(deciding, self.pass_on(&finished));
+        // The log keeps the decisions and the refused traces for the next start, because they are still held when it
+        // is closed.
+        let (_decisions, _refused) = tokio::join!(deciding, self.pass_on(&finished));
         self.tidy();
         self.journal.close().await;
     }
@@ -188,11 +204,16 @@ impl TraceBuffer {
         let marks = self.state().sampler.take_marks();
         self.mark(&marks);
         self.journal.release();
-        match self.journal.trouble() {
-            Some(error) => {
+        let waiting = self.state().waiting.clone().filter(|(since, _)| since.elapsed() >= WAITING_PATIENCE);
+        match (self.journal.trouble(), waiting) {
+            (Some(error), _) => {
                 self.health.unhealthy(format!("the log cannot be written, new data is refused: {error}"));
             }
-            None => self.health.ok(),
+            (None, Some((_, refusal))) => {
+                let reason = refusal.map_or("one has not answered".to_owned(), |error| error.to_string());
+                self.health.unhealthy(format!("sampled traces wait for the next components: {reason}"));
+            }
+            (None, None) => self.health.ok(),
         }
     }
 
@@ -224,17 +245,15 @@ impl TraceBuffer {
         })
     }
 
-    /// Passes sampled traces on until `finished`, and then the rest.
-    async fn pass_on(&self, finished: &CancellationToken) {
+    /// Passes sampled traces on until `finished`, and then the rest. If the next components refuse that, the result
+    /// holds the records of the refused traces.
+    async fn pass_on(&self, finished: &CancellationToken) -> Option<Kept> {
         loop {
             let is_last = finished.is_cancelled();
-            let next = {
-                let mut state = self.state();
-                state.sampler.take_sampled().map(|next| (next, state.output.clone()))
-            };
-            let Some(((next, kept), output)) = next else {
+            let next = self.state().sampler.take_sampled();
+            let Some((next, kept)) = next else {
                 if is_last {
-                    return;
+                    return None;
                 }
                 tokio::select! {
                     () = self.sampled.notified() => {}
@@ -242,15 +261,36 @@ impl TraceBuffer {
                 }
                 continue;
             };
-            let refused = |error: &ConsumeError| {
-                tracing::debug!(component_id = &*self.id, %error, "sampled traces wait");
-            };
-            output.of(Signal::Traces).deliver(&next, refused).await;
+            if !self.deliver(&next, finished).await {
+                return Some(kept);
+            }
             self.state().sampler.sent(next.body.len());
             // The marks come first: without them, a killed agent would send the traces again.
             self.mark(&kept.marks);
             drop(kept);
             self.room.notify_waiters();
+        }
+    }
+
+    /// Repeats sampled traces until the next components take them. Returns false if they still refuse them some time
+    /// after `finished`.
+    async fn deliver(&self, traces: &OtlpBatch, finished: &CancellationToken) -> bool {
+        let (since, mut finished_at) = (Instant::now(), None);
+        self.state().waiting = Some((since, None));
+        loop {
+            // A reload may have removed the component that refuses.
+            let output = self.state().output.clone();
+            let Err(error) = output.offer(traces).await else {
+                self.state().waiting = None;
+                return true;
+            };
+            self.state().waiting = Some((since, Some(error)));
+            if finished.is_cancelled()
+                && finished_at.get_or_insert_with(Instant::now).elapsed() >= STOP_PATIENCE
+            {
+                return false;
+            }
+            tokio::time::sleep(RETRY_WAIT).await;
         }
     }
 
@@ -290,7 +330,8 @@ impl Consumer<OtlpBatch> for TraceBuffer {
                     true => state.sampler.has_room(bytes),
                     false => state.sampler.make_room(now, bytes, report),
                 };
-                if has_room {
+                if has_room || (Attempt::current() == Attempt::Committed && state.sampler.has_reserve(bytes))
+                {
                     return self.journal.stage(&pieces).map(Some).map_err(|error| error.refusal(&self.id));
                 }
                 if !state.blocks {

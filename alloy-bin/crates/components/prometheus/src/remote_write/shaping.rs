@@ -1,6 +1,7 @@
 //! Converts a batch into records for the log of an endpoint.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -44,7 +45,7 @@ struct Wants {
 
 /// The records of one batch that have been created so far.
 #[derive(Default)]
-pub(super) struct Made(Vec<(Wants, Message, Vec<Piece>)>);
+pub(super) struct Made(Vec<(Wants, Message, Arc<Vec<Piece>>)>);
 
 impl Shaping {
     pub(super) fn new(arguments: &EndpointArguments, external: &Labels) -> Self {
@@ -64,29 +65,23 @@ impl Shaping {
 
     /// Converts the batch into records, which are encoded and compressed only once for all
     /// endpoints with the same requirements.
-    pub(super) fn pieces<'m>(
-        &self,
-        batch: &SampleBatch,
-        message: Message,
-        made: &'m mut Made,
-    ) -> &'m [Piece] {
-        let same = |(wants, of, _): &(Wants, Message, Vec<Piece>)| *wants == self.wants && *of == message;
-        let known = made.0.iter().position(same).filter(|_| self.relabeler.is_none());
-        let index = known.unwrap_or_else(|| {
-            let pieces = self.make(batch, message);
-            // Relabeled records belong to this endpoint only. They are stored with requirements
-            // that no endpoint has, so that they are never found again.
-            let wants =
-                if self.relabeler.is_some() { Wants { max_samples: 0, ..self.wants } } else { self.wants };
-            made.0.push((wants, message, pieces));
-            made.0.len() - 1
-        });
-        &made.0[index].2
+    pub(super) fn pieces(&self, batch: &SampleBatch, message: Message, made: &mut Made) -> Arc<Vec<Piece>> {
+        if self.relabeler.is_some() {
+            return Arc::new(self.make(batch, message));
+        }
+        if let Some((.., pieces)) =
+            made.0.iter().find(|(wants, of, _)| *wants == self.wants && *of == message)
+        {
+            return pieces.clone();
+        }
+        let pieces = Arc::new(self.make(batch, message));
+        made.0.push((self.wants, message, pieces.clone()));
+        pieces
     }
 
-    /// Creates the records of a batch. Most of them have the series of the lane's last batch, and only get new samples.
+    /// Creates the records of a batch. Most of them have the series of the source's last batch, and only get new samples.
     fn make(&self, batch: &SampleBatch, message: Message) -> Vec<Piece> {
-        let mut lane = self.last.take(batch.lane());
+        let mut lane = self.last.take(batch.source());
         let series = batch.series_id().filter(|_| self.relabeler.is_none()).map(|series| (series, message));
         let again = batch.points().filter(|_| series.is_some() && lane.series == series);
         let pieces = again.and_then(|points| lane.pieces(batch.lane(), points)).unwrap_or_else(|| {
@@ -94,7 +89,7 @@ impl Shaping {
             lane = Lane { series, ..encoded };
             pieces
         });
-        self.last.put(batch.lane(), lane, Instant::now());
+        self.last.put(batch.source(), lane, Instant::now());
         pieces
     }
 
@@ -112,7 +107,7 @@ impl Shaping {
         let metadata = if self.wants.metadata { batch.metadata() } else { &[] };
         let mut samples: Vec<Sample<'_>> = batch.iter().collect();
         let order = Order::group(&mut samples);
-        let hashes = Hashes::new(&samples, message, metadata, batch.lane());
+        let hashes = Hashes::new(&samples, message, metadata, batch.source());
         let known: HashMap<u128, &Record> =
             last.records.iter().map(|record| (record.fingerprint, record)).collect();
         let mut plain = Vec::new();

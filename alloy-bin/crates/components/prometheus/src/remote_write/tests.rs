@@ -1,6 +1,7 @@
 //! Tests of the block's arguments (defaults and helpful errors), and of the records that endpoints
 //! get for a batch.
 
+mod caches;
 mod real;
 
 use std::time::Duration;
@@ -167,8 +168,8 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
     let all = ["", few, rules, "send_exemplars = false", "", few, rules].map(shaping);
     let mut made = Made::default();
     let mut places = Vec::new();
-    for shaping in &all {
-        let pieces = shaping.pieces(&batch, Message::First, &mut made);
+    let records = all.each_ref().map(|shaping| shaping.pieces(&batch, Message::First, &mut made));
+    for pieces in &records {
         assert_eq!(pieces.iter().map(|piece| piece.items).sum::<u32>(), 5);
         places.push((pieces.len(), pieces[0].body.as_ptr()));
     }
@@ -325,7 +326,7 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
             assert_eq!(again.was_read(), !more.is_empty(), "only rules need the labels");
             assert_eq!(
                 sent(&pieces),
-                sent(shaping(more).pieces(&expected, Message::First, &mut Made::default()))
+                sent(&shaping(more).pieces(&expected, Message::First, &mut Made::default()))
             );
         }
         check(&batch(0..1600, 7));

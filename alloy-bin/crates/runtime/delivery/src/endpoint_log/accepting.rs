@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use alloy_wal::{Position, Wal};
+use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
 use crate::keeper::Round;
 use crate::metrics::add;
-use crate::{Error, Piece};
+use crate::{Error, Piece, WhenFull};
 
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
 /// accepts data in turns.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
+/// The part of a log's limit that is its reserve, which has at least one segment. Of 4 GiB these are 64 MiB.
+const RESERVE_PART: u64 = 64;
 /// The error text of a log that has failed.
 const FAILED: &str = "the folder of the log is gone; the agent must be started again";
 /// The error text of a log that is closed.
@@ -24,7 +26,6 @@ impl EndpointLog {
     /// batch of the log are stored group by group: if a group after the first is refused, its items
     /// are counted and lost, since the source cannot take back a part.
     pub(crate) async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
-        let items = |pieces: &[Piece]| pieces.iter().map(|piece| u64::from(piece.items)).sum::<u64>();
         let mut rest = pieces;
         while !rest.is_empty() {
             let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
@@ -59,6 +60,33 @@ impl EndpointLog {
             add(&self.figures.accepted_items, piece.items.into());
         }
         Ok(())
+    }
+
+    /// Returns an error if the pieces would take space of the reserve. That space is for batches that another
+    /// destination has taken already.
+    pub(crate) fn lack_of_reserve(&self, pieces: &[Piece]) -> Option<Error> {
+        let (limit, segment) = (self.wal.max_bytes(), self.wal.options().segment_bytes);
+        let bytes: u64 = pieces.iter().map(|piece| piece.body.len() as u64).sum();
+        if pieces.is_empty() || self.wal.room_bytes() >= bytes + segment.max(limit / RESERVE_PART) {
+            return None;
+        }
+        // A log without a backlog takes all that fits: the batch may be larger than the log, or bases fill it.
+        let backlog = self.wal.cursor(self.consumer).unwrap_or_default().lag_bytes;
+        let full = || alloy_wal::Error::Full { limit: Limit::Disk, bytes: limit };
+        (backlog >= segment / 2).then(|| Error::Full(full().to_string()))
+    }
+
+    pub(crate) fn set_when_full(&self, when_full: WhenFull) {
+        self.is_optional.store(when_full == WhenFull::Drop, Ordering::Relaxed);
+    }
+
+    /// Returns true if data that the log refuses is dropped, and no source waits for the log.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.is_optional.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.ended.is_cancelled()
     }
 
     /// Returns true if the disk can be written, and the log has freed space since it last refused data.
@@ -127,6 +155,11 @@ impl EndpointLog {
         // This check comes last: after a withdrawal, the positions may belong to other records.
         round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
     }
+}
+
+/// Returns the number of items in the pieces.
+pub(crate) fn items(pieces: &[Piece]) -> u64 {
+    pieces.iter().map(|piece| u64::from(piece.items)).sum()
 }
 
 /// Number of pieces that go into the next batch: as many as fit, and at least one.
