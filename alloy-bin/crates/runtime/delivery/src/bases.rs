@@ -1,6 +1,9 @@
 //! The records whose series later records have too. A later record holds only its points, and refers
 //! to the earlier one, its *base*.
 //!
+//! A base is used only when the next record with its series is complete too. That record is its *copy*: it takes the
+//! place of a damaged base (`copies.rs`), so that damage costs only the samples of the damaged record.
+//!
 //! Three rules keep a base in the log as long as a record may refer to it:
 //! - The log has a second consumer, which acknowledges only what no record needs any more. The log
 //!   frees a segment when both consumers have passed it.
@@ -26,12 +29,15 @@ use super::record::Refers;
 /// The name of the consumer that keeps the bases.
 pub(super) const CONSUMER: &str = "series";
 /// A base is used until the log has grown by this many times the size of all bases, or by half as much:
-/// each has its own limit in between, so that they do not end together. With this factor they take a
-/// sixth of the log.
-const WINDOW_FACTOR: u64 = 8;
+/// each has its own limit in between, so that they do not end together. With this factor they and their
+/// copies take a sixth of the log.
+const WINDOW_FACTOR: u64 = 16;
 /// The part of the log's size by which it may grow until then. The bases and what lies between them
-/// take twice as much at most, so the smallest log still has room for new data.
-const LOG_PART: u64 = 10;
+/// take twice as much at most.
+const LOG_PART: u64 = 5;
+/// The segments that do not count for that part, so that the smallest log still has room for new data: the spare one,
+/// the reserve, and half of the one that is being written.
+const OTHER_HALF_SEGMENTS: u64 = 5;
 /// The part of the configured age limit for which a base is used. The log keeps its segments for longer
 /// by this part: the limit drops the oldest first, and these have the bases of what follows.
 pub(super) const AGE_PART: u64 = 8;
@@ -85,6 +91,7 @@ pub(super) struct State {
 
 struct Base {
     position: Position,
+    copy: Option<Position>,
     bytes: u64,
     /// The value of `State::log_bytes` and the time when the record was written.
     log_bytes: u64,
@@ -133,15 +140,19 @@ impl State {
         }
     }
 
-    /// Returns what a record with this piece refers to.
-    pub(super) fn refers(&self, piece: &Piece, limits: Limits, now_ms: u64) -> Refers {
+    /// Returns what a record with this piece refers to, if it gets this position.
+    pub(super) fn refers(&self, piece: &Piece, position: Position, limits: Limits, now_ms: u64) -> Refers {
         let Some(series) = &piece.series else { return Refers::Floor(self.floor) };
         let window = self.window(limits);
         let base = self
             .known
             .get(&series.fingerprint)
             .filter(|base| base.is_usable(series.fingerprint, window, self.log_bytes, limits.age_ms, now_ms));
-        base.map_or(Refers::Floor(self.floor), |base| Refers::Base(base.position))
+        let refers = base.and_then(|base| match base.copy {
+            Some(_) => Some(Refers::Base(base.position)),
+            None => u16::try_from(position - base.position).ok().map(Refers::CopyOf),
+        });
+        refers.unwrap_or(Refers::Floor(self.floor))
     }
 
     /// Notes that the piece is staged as a record of this size.
@@ -164,6 +175,13 @@ impl State {
             }
             return;
         }
+        if let Refers::CopyOf(distance) = refers {
+            let base = self.known.get_mut(&series.fingerprint);
+            if let Some(base) = base.filter(|base| base.position + u64::from(distance) == position) {
+                base.copy = Some(position);
+            }
+            return;
+        }
         let is_known = self.known.contains_key(&series.fingerprint);
         if !is_known && !self.seen.remove(&series.fingerprint) {
             if self.seen.len() >= BASES_MAX {
@@ -175,7 +193,7 @@ impl State {
         if self.known.len() >= BASES_MAX {
             self.forget();
         }
-        let base = Base { position, bytes, log_bytes: self.log_bytes, stamp_ms: now_ms };
+        let base = Base { position, copy: None, bytes, log_bytes: self.log_bytes, stamp_ms: now_ms };
         self.base_bytes += bytes;
         if let Some(before) = self.known.insert(series.fingerprint, base) {
             self.base_bytes -= before.bytes;
@@ -186,6 +204,14 @@ impl State {
     pub(super) fn forget(&mut self) {
         self.seen.extend(self.known.drain().map(|(fingerprint, _)| fingerprint));
         self.base_bytes = 0;
+    }
+
+    /// Makes the series of a damaged base be written anew.
+    pub(super) fn forget_base(&mut self, position: Position) {
+        for (fingerprint, base) in self.known.extract_if(|_, base| base.position == position) {
+            self.seen.insert(fingerprint);
+            self.base_bytes -= base.bytes;
+        }
     }
 
     /// Returns the body of a record that the sender reads, if it is in memory. The sender reads the
@@ -223,7 +249,7 @@ impl State {
     /// Returns by how many bytes the log may grow while a base is used.
     fn window(&self, limits: Limits) -> u64 {
         let wanted = (WINDOW_FACTOR * self.base_bytes).max(limits.segment_bytes / 2);
-        wanted.min(limits.log_bytes / LOG_PART)
+        wanted.min(limits.log_bytes.saturating_sub(limits.segment_bytes / 2 * OTHER_HALF_SEGMENTS) / LOG_PART)
     }
 }
 
@@ -279,7 +305,7 @@ mod tests {
         now_ms: u64,
     ) -> Refers {
         state.begin(position, round, limits, now_ms);
-        let refers = state.refers(piece, limits, now_ms);
+        let refers = state.refers(piece, position, limits, now_ms);
         state.staged(piece, refers, position, 10_000, (limits, now_ms));
         refers
     }
@@ -289,9 +315,9 @@ mod tests {
         let limits = Limits { complete_bytes: 50_000, ..LIMITS };
         let (mut state, round) = (State::default(), Arc::default());
         let stage = |position| stage_within(limits, &mut state, &round, &piece(7), position, 0);
-        let refers: Vec<Refers> = (0..9).map(stage).collect();
+        let refers: Vec<Refers> = (0..10).map(stage).collect();
         assert!(refers[..7].iter().all(|refers| matches!(refers, Refers::Floor(_))), "{refers:?}");
-        assert_eq!(refers[7..], [Refers::Base(6), Refers::Base(6)]);
+        assert_eq!(refers[7..], [Refers::CopyOf(1), Refers::Base(6), Refers::Base(6)]);
     }
 
     #[test]
@@ -300,11 +326,13 @@ mod tests {
         let mut refers = |position, now_ms| stage(&mut state, &round, 7, position, now_ms);
         assert_eq!(refers(5, 0), Refers::Floor(5));
         assert_eq!(refers(6, 0), Refers::Floor(6), "a base from now on");
-        assert_eq!(refers(7, 10_000), Refers::Base(6));
-        assert_eq!(refers(8, 10_001), Refers::Floor(6), "it is older than a ninth of the log's age limit");
-        assert_eq!(refers(9, 10_001), Refers::Base(8));
+        assert_eq!(refers(7, 0), Refers::CopyOf(1));
+        assert_eq!(refers(8, 10_000), Refers::Base(6));
+        assert_eq!(refers(9, 10_001), Refers::Floor(9), "it is older than a ninth of the log's age limit");
+        assert_eq!(refers(10, 10_001), Refers::CopyOf(1));
+        assert_eq!(refers(11, 10_001), Refers::Base(9));
         // Half of a segment is 52 records. The fingerprint decides which part of them is the limit.
-        let last = (10..100).take_while(|position| refers(*position, 10_001) == Refers::Base(8)).last();
+        let last = (12..100).take_while(|position| refers(*position, 10_001) == Refers::Base(9)).last();
         assert!((30..60).contains(&last.expect("one")), "{last:?}");
     }
 
@@ -315,9 +343,25 @@ mod tests {
         stage(&mut state, &round, 7, 2, 0);
         let other = Arc::default();
         assert_eq!(stage(&mut state, &other, 7, 2, 0), Refers::Floor(2));
-        assert_eq!(stage(&mut state, &other, 7, 3, 0), Refers::Base(2));
-        stage(&mut state, &Arc::default(), 7, 3, 0);
-        assert!(state.take_body(3).is_none(), "the body of the withdrawn record");
+        assert_eq!(stage(&mut state, &other, 7, 3, 0), Refers::CopyOf(1));
+        assert_eq!(stage(&mut state, &other, 7, 4, 0), Refers::Base(2));
+        stage(&mut state, &Arc::default(), 7, 4, 0);
+        assert!(state.take_body(4).is_none(), "the body of the withdrawn record");
+    }
+
+    #[test]
+    fn a_base_is_written_anew_if_it_is_damaged_or_too_far_from_its_copy() {
+        let (mut state, round) = (State::default(), Arc::default());
+        for position in 1..=3 {
+            stage(&mut state, &round, 7, position, 0);
+        }
+        state.forget_base(1);
+        assert_eq!(stage(&mut state, &round, 7, 4, 0), Refers::Base(2));
+        state.forget_base(2);
+        assert_eq!(stage(&mut state, &round, 7, 5, 0), Refers::Floor(5));
+        assert_eq!(stage(&mut state, &round, 7, 70_000, 0), Refers::Floor(5));
+        assert_eq!(stage(&mut state, &round, 7, 70_009, 0), Refers::CopyOf(9));
+        assert_eq!(stage(&mut state, &round, 7, 70_010, 0), Refers::Base(70_000));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod accepting;
 mod records;
+mod upgrade;
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::accepting::{first_group, items};
 use super::bases::{self, Bases};
 use super::budget;
+use super::copies::Copies;
 use super::keeper::Keeper;
 use super::metrics::EndpointMetrics;
 use super::options::WithPoints;
@@ -58,6 +60,10 @@ pub(super) struct EndpointLog {
     consumer: ConsumerId,
     /// The records that others refer to, if the log has such records.
     bases: Option<(Bases, WithPoints)>,
+    /// The copies of damaged bases.
+    copies: AsyncMutex<Copies>,
+    /// The records before this position have the lanes of an earlier version (`endpoint_log/upgrade.rs`).
+    upgraded_at: Position,
     /// True if data that the log refuses is dropped.
     is_optional: AtomicBool,
     /// The number of records that limits had dropped before the log was opened.
@@ -129,6 +135,9 @@ impl EndpointLog {
         let share = budget::join(&wal, limits)?;
         let mut endpoint_log = EndpointLog::start(wal, directory, name, limits, with_points)?;
         endpoint_log._share = Some(share);
+        if with_points.is_some() {
+            endpoint_log.upgraded_at = upgrade::position(directory, endpoint_log.written_end());
+        }
         Ok(endpoint_log)
     }
 
@@ -177,6 +186,8 @@ impl EndpointLog {
             note: AsyncMutex::default(),
             consumer,
             bases,
+            copies: AsyncMutex::default(),
+            upgraded_at: 0,
             is_optional: AtomicBool::new(false),
             dropped_before,
             keeper,
@@ -271,9 +282,12 @@ impl EndpointLog {
         self.next_to_send(0) >= self.written_end()
     }
 
-    /// True if the log accepts an acknowledgement of this record: it is not too far from the oldest one.
+    /// True if this record may be sent now. The log accepts its acknowledgement only if it is not too far from the
+    /// oldest record, and it waits for the records of an earlier version.
     pub(super) fn is_in_window(&self, position: Position) -> bool {
-        position < self.next_to_send(0) + self.wal.options().window
+        let oldest = self.next_to_send(0);
+        position < oldest + self.wal.options().window
+            && !(oldest < self.upgraded_at && self.upgraded_at <= position)
     }
 
     /// Acknowledges a record that the endpoint has taken or permanently refused.

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `endpoint_log.rs` | the log of one endpoint |
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
+//! | `copies.rs` | finds the copy of a damaged base |
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
 //! | `sender.rs` | reads the log, fills the lanes, acknowledges records |
@@ -49,6 +50,7 @@ mod block;
 mod budget;
 mod clearance;
 mod client;
+mod copies;
 mod delivery;
 mod endpoint_log;
 mod flush_limit;

@@ -15,7 +15,8 @@
 //!
 //! In logs whose records refer to others (`bases.rs`), a position u64 stands before the body. Version 3
 //! has a body and the position of the floor. Version 4 has the position of a base, and instead of the
-//! body the points for its series.
+//! body the points for its series. The copy of a base has version 1, and in place of the origin's
+//! length its distance to the base. Agents that do not know copies ignore that field.
 
 use std::sync::Arc;
 
@@ -29,6 +30,8 @@ const VERSION_WITH_ORIGIN: u8 = 2;
 const VERSION_WITH_FLOOR: u8 = 3;
 const VERSION_WITH_BASE: u8 = 4;
 const HEADER_BYTES: usize = 24;
+/// The largest distance between a base and its copy, in records.
+pub(super) const COPY_DISTANCE_MAX: u64 = u16::MAX as u64;
 
 /// A piece of a request body, ready to be sent.
 #[derive(Debug, Clone)]
@@ -68,6 +71,8 @@ pub(super) enum Refers {
     Floor(Position),
     /// The record has only the points for the series of the record at this position.
     Base(Position),
+    /// The record is complete, and has the series of the base that stands this many records before it.
+    CopyOf(u16),
 }
 
 impl Piece {
@@ -79,9 +84,13 @@ impl Piece {
         let tenant = self.tenant.as_deref().unwrap_or_default().as_bytes();
         debug_assert!(tenant.len() <= Piece::TENANT_BYTES_MAX);
         let origin = self.origin.as_ref().map(encode_origin).unwrap_or_default();
+        let length_or_distance = match refers {
+            Refers::CopyOf(distance) if origin.is_empty() => distance,
+            _ => origin.len() as u16,
+        };
         let (version, position) = match refers {
-            Refers::Nothing if origin.is_empty() => (VERSION, None),
-            Refers::Nothing => (VERSION_WITH_ORIGIN, None),
+            Refers::Nothing | Refers::CopyOf(_) if origin.is_empty() => (VERSION, None),
+            Refers::Nothing | Refers::CopyOf(_) => (VERSION_WITH_ORIGIN, None),
             Refers::Floor(position) => (VERSION_WITH_FLOOR, Some(position)),
             Refers::Base(position) => (VERSION_WITH_BASE, Some(position)),
         };
@@ -91,7 +100,7 @@ impl Piece {
         };
         let mut record = Vec::with_capacity(HEADER_BYTES + 8 + tenant.len() + origin.len() + body.len());
         record.extend_from_slice(&[version, tenant.len() as u8]);
-        record.extend_from_slice(&(origin.len() as u16).to_le_bytes());
+        record.extend_from_slice(&length_or_distance.to_le_bytes());
         record.extend_from_slice(&self.items.to_le_bytes());
         record.extend_from_slice(&self.lane.to_le_bytes());
         record.extend_from_slice(&self.newest_ms.to_le_bytes());
@@ -118,7 +127,7 @@ impl Piece {
         let (refers, body_at) = match header[0] {
             VERSION_WITH_FLOOR => (Refers::Floor(position()?), origin_end + 8),
             VERSION_WITH_BASE => (Refers::Base(position()?), origin_end + 8),
-            _ => (Refers::Nothing, origin_end),
+            _ => (copy_distance(header).map_or(Refers::Nothing, Refers::CopyOf), origin_end),
         };
         let tenant = std::str::from_utf8(record.get(HEADER_BYTES..origin_at)?).ok()?;
         let has_origin = origin_end > origin_at;
@@ -143,6 +152,16 @@ impl Piece {
 /// Returns the lane of a record without decoding the rest.
 pub(super) fn lane(record: &[u8]) -> Option<u64> {
     record.get(8..)?.first_chunk().copied().map(u64::from_le_bytes)
+}
+
+/// Returns the position of the base if the record at `position` is a copy.
+pub(super) fn base_of_copy(record: &[u8], position: Position) -> Option<Position> {
+    position.checked_sub(copy_distance(record)?.into())
+}
+
+fn copy_distance(record: &[u8]) -> Option<u16> {
+    let [VERSION, _, low, high, ..] = *record else { return None };
+    Some(u16::from_le_bytes([low, high])).filter(|distance| *distance > 0)
 }
 
 /// Encodes the origin. The result is empty if the origin does not fit; the record then has no
@@ -206,7 +225,14 @@ mod tests {
                     "cut in {to:?}"
                 );
             }
+            if piece.origin.is_none() {
+                let copy = Bytes::from(piece.encode(Refers::CopyOf(300)));
+                let (back, to) = Piece::decode(&copy).expect("same version");
+                assert_eq!((copy[0], &back.body[..], to), (VERSION, &b"body"[..], Refers::CopyOf(300)));
+                assert_eq!(base_of_copy(&copy, 305), Some(5));
+            }
             let record = Bytes::from(piece.encode(Refers::Nothing));
+            assert_eq!(base_of_copy(&record, 305), None);
             assert!(Piece::decode(&record.slice(..20)).is_none());
             if piece.tenant.is_some() {
                 assert!(Piece::decode(&record.slice(..26)).is_none(), "cut in its tenant");

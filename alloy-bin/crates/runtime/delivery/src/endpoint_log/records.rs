@@ -3,11 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use alloy_wal::{Item, Position, Read, Record, Wal};
+use alloy_wal::{GapReason, Item, Position, Read, Record, Wal};
 
 use super::EndpointLog;
 use crate::bases::{COMPLETE_BYTES, Limits};
 use crate::keeper::Round;
+use crate::metrics::add;
 use crate::record::Refers;
 use crate::{Piece, Rejection};
 
@@ -27,8 +28,10 @@ impl EndpointLog {
         };
         let mut bases = bases.lock();
         let limits = self.limits();
-        bases.begin(self.wal.watermarks().staged, round, limits, now_ms);
-        let refers: Vec<Refers> = pieces.iter().map(|piece| bases.refers(piece, limits, now_ms)).collect();
+        let next = self.wal.watermarks().staged;
+        bases.begin(next, round, limits, now_ms);
+        let refers = |(piece, position)| bases.refers(piece, position, limits, now_ms);
+        let refers: Vec<Refers> = pieces.iter().zip(next..).map(refers).collect();
         let records: Vec<Vec<u8>> =
             pieces.iter().zip(&refers).map(|(piece, refers)| piece.encode(*refers)).collect();
         let positions = append(&records)?;
@@ -78,7 +81,7 @@ impl EndpointLog {
             return None;
         };
         let (base, bases, with_points) = match (refers, &self.bases) {
-            (Refers::Nothing, _) | (Refers::Floor(_), None) => return Some(piece),
+            (Refers::Nothing | Refers::CopyOf(_), _) | (Refers::Floor(_), None) => return Some(piece),
             (Refers::Floor(floor), Some((bases, _))) => {
                 bases.lock().read_floor(record.position, floor);
                 return Some(piece);
@@ -93,17 +96,26 @@ impl EndpointLog {
         if let Some(body) = bases.lock().take_body(record.position) {
             return Some(Piece { body, ..piece });
         }
-        let base = loop {
-            // An error is reported there, and may pass.
-            match self.read_up_to(base, Read { items: 1, bytes: 0 }).await.pop() {
-                Some(Item::Record(base)) => break Piece::decode(&base.payload),
-                Some(Item::Gap(_)) => break None,
-                None => {}
+        let base = match self.complete_piece(base).await {
+            Err(GapReason::Dropped) => {
+                // The age limit keeps a base for longer than the records that refer to it.
+                add(&self.figures.expired_items, piece.items.into());
+                self.acknowledge(record.position);
+                return None;
             }
+            Err(_) => {
+                bases.lock().forget_base(base);
+                let copy = self.copies.lock().await.find(self, base, record.position).await;
+                match copy {
+                    Some(copy) => self.complete_piece(copy).await.ok(),
+                    None => None,
+                }
+            }
+            Ok(base) => Some(base),
         };
         let (with_points, points) = (*with_points, piece.body.clone());
         let body = match base {
-            Some((base, _)) => tokio::task::spawn_blocking(move || with_points(&base.body, &points))
+            Some(base) => tokio::task::spawn_blocking(move || with_points(&base.body, &points))
                 .await
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())),
             None => None,
@@ -116,6 +128,20 @@ impl EndpointLog {
             );
         }
         Some(Piece { body: body?, ..piece })
+    }
+
+    /// Reads a base or its copy.
+    async fn complete_piece(&self, position: Position) -> Result<Piece, GapReason> {
+        loop {
+            // An error is reported there, and may pass.
+            match self.read_up_to(position, Read { items: 1, bytes: 0 }).await.pop() {
+                Some(Item::Record(record)) => {
+                    return Piece::decode(&record.payload).map(|(piece, _)| piece).ok_or(GapReason::Damaged);
+                }
+                Some(Item::Gap(gap)) => return Err(gap.reason),
+                None => {}
+            }
+        }
     }
 
     /// Drops a record that cannot be decoded.

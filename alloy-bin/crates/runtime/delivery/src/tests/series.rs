@@ -71,7 +71,7 @@ async fn points_find_their_series_after_a_crash() {
             outbox.accept(&pages(number)).await.expect("there is room");
         }
         let (log, body) = (outbox.log().lag_bytes, pages(0)[0].body.len() as u64);
-        assert!(log < 16 * body, "{log} bytes for 200 pages of {body} bytes");
+        assert!(log < 18 * body, "{log} bytes for 200 pages of {body} bytes");
         sending.crash().await;
         drop(outbox);
 
@@ -130,6 +130,72 @@ async fn a_full_log_with_references_takes_again_when_the_endpoint_is_back() {
     }
     sending.stop().await;
     check(&world.receiver, 0, 0..next + 200);
+}
+
+/// One bit flips in each record in turn, before or after that record is delivered. Then the agent starts again.
+#[tokio::test]
+async fn a_damaged_record_costs_only_its_own_samples() {
+    const PAGES: i64 = 6;
+    for (damaged, delivered) in (0..PAGES).flat_map(|damaged| [(damaged, 0), (damaged, 4)]) {
+        let mut world = world().await;
+        world.options.batching.deadline = Duration::from_millis(1);
+        let outbox = world.open().await;
+        for number in 0..PAGES {
+            outbox.accept(&[page(0, number), page(1, number)]).await.expect("there is room");
+        }
+        outbox.durable().await;
+        let log = outbox.endpoint_log.clone();
+        let Some(alloy_wal::Item::Record(record)) = log.read(2 * damaged as u64).await.into_iter().next()
+        else {
+            panic!("a record")
+        };
+        let payload = record.payload.to_vec();
+        drop(record);
+        log.acknowledge_all(0..2 * delivered as u64);
+        log.close().await;
+        drop((log, outbox));
+        flip_bit(&world.options.directory, &payload);
+
+        let outbox = world.open().await;
+        send(&outbox).stop().await;
+        let expected = Vec::from_iter((delivered..PAGES).filter(|number| *number != damaged));
+        let arrived = arrived(&world.receiver, 0);
+        assert_eq!(arrived, expected.repeat(SERIES), "record {damaged}, {delivered} are delivered");
+        check(&world.receiver, 1, delivered..PAGES);
+        assert_eq!(count(&outbox.figures().rejected_items), 0);
+    }
+}
+
+/// Flips a bit of the record with this content.
+fn flip_bit(directory: &Path, payload: &[u8]) {
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(payload.len()).take(64 << 10).position(|window| window == payload) {
+            bytes[at + payload.len() / 2] ^= 1;
+            return std::fs::write(path, bytes).unwrap();
+        }
+    }
+    panic!("no file has the record");
+}
+
+/// Release 0.1.0 has given the series another lane, and has not noted where its records end.
+#[tokio::test]
+async fn records_of_an_earlier_version_are_delivered_before_those_with_other_lanes() {
+    let mut world = world().await;
+    (world.options.batching.lanes, world.options.batching.max_items) = (2, SERIES);
+    for (lane, numbers) in [(0, 0..20), (1, 20..30), (1, 30..40)] {
+        let outbox = world.open().await;
+        for number in numbers {
+            outbox.accept(&[Piece { lane, ..page(0, number) }]).await.expect("there is room");
+        }
+        outbox.endpoint_log.close().await;
+        if lane == 0 {
+            std::fs::remove_file(world.options.directory.join("lanes")).unwrap();
+        }
+    }
+    send(&world.open().await).stop().await;
+    check(&world.receiver, 0, 0..40);
 }
 
 /// Logs of earlier versions have only complete records. The same log then gets references.
