@@ -168,6 +168,7 @@ fn is_shell(language: &str) -> bool {
 /// JSON and YAML are JSON and YAML, and what is to be depended on has this version.
 #[test]
 fn other_examples_on_a_page_are_what_they_say() {
+    let doctests = std::fs::read_to_string(root().join("examples/src/lib.rs")).expect("readable");
     let mut findings = Vec::new();
     for page in pages() {
         for code in page.code().iter().filter(|code| code.mark.is_empty()) {
@@ -190,7 +191,8 @@ fn other_examples_on_a_page_are_what_they_say() {
                 other => Some(format!("nothing looks at {other:?}")),
             };
             findings.extend(fault.map(|fault| format!("{}:{}: {fault}", page.path, code.line)));
-            let is_doctest = page.path.starts_with("docs/guides/");
+            let is_doctest = page.path.starts_with("docs/guides/")
+                || code.text.lines().all(|line| doctests.contains(&format!("/// {line}\n")));
             if code.language == "rust" && !is_doctest {
                 findings
                     .push(format!("{}:{}: no crate has this page among its doctests", page.path, code.line));
