@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
 use super::aws::Signer;
 use super::credentials::Authorizer;
+use super::names::Names;
 use super::options::HttpClientOptions;
 use super::repeat::Repeat;
+use super::round_robin::RoundRobin;
 use super::transport::Transport;
 
 /// The most redirects that are followed in a row, as in Go.
@@ -27,6 +29,7 @@ pub struct HttpClient(Arc<Client>);
 
 struct Client {
     transport: Transport,
+    round_robin: Option<Box<RoundRobin>>,
     authorizer: Authorizer,
     signer: Option<Signer>,
     headers: HeaderMap,
@@ -36,8 +39,12 @@ struct Client {
 impl HttpClient {
     /// Creates a client. Files are read and connections are opened only when needed.
     pub fn new(options: &HttpClientOptions) -> Self {
+        let connection = &options.connection;
         HttpClient(Arc::new(Client {
-            transport: Transport::new(&options.connection),
+            transport: Transport::new(connection),
+            round_robin: connection
+                .round_robin
+                .then(|| Box::new(RoundRobin::new(connection, Names::system()))),
             authorizer: Authorizer::new(&options.credentials),
             signer: options.aws.as_ref().map(|aws| Signer::new(aws, &options.connection)),
             headers: options.headers.clone(),
@@ -63,13 +70,15 @@ impl HttpClient {
         let (mut parts, body) = request.into_parts();
         parts.headers.entry(header::USER_AGENT).or_insert_with(|| USER_AGENT.clone());
         let first = parts.uri.clone();
-        for _ in 0..=REDIRECTS_MAX {
+        for redirects in 0..=REDIRECTS_MAX {
             let is_trusted = same_host(&first, &parts.uri);
             let credentials = if is_trusted { client.authorizer.value().await? } else { None };
             let mut hop = Request::from_parts(parts.clone(), ());
             if is_trusted {
                 hop.headers_mut().extend(client.headers.clone());
                 hop.headers_mut().extend(credentials.clone().map(|value| (header::AUTHORIZATION, value)));
+            } else {
+                remove_credentials(hop.headers_mut());
             }
             let signer = client.signer.as_ref().filter(|_| is_trusted);
             if let Some(signer) = signer {
@@ -77,7 +86,16 @@ impl HttpClient {
             }
             let (head, ()) = hop.into_parts();
             let make = || Request::from_parts(head.clone(), Full::new(body.clone()));
-            let response = client.transport.request(Repeat::of(&parts.method), make).await?;
+            let repeat = Repeat::of(&parts.method);
+            let balanced = client.round_robin.as_ref().and_then(|all| Some((all, all.name_of(&parts.uri)?)));
+            let mut response = match balanced {
+                // The box keeps the futures of all other requests small.
+                Some((all, name)) => Box::pin(all.request(name, repeat, make)).await?,
+                None => client.transport.request(repeat, make).await?,
+            };
+            if redirects > 0 {
+                response.extensions_mut().insert(Redirected);
+            }
             if let Some(credentials) = credentials.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
                 client.authorizer.refused(&credentials).await;
             }
@@ -92,6 +110,29 @@ impl HttpClient {
             }
         }
         bail!("stopped after {REDIRECTS_MAX} redirects")
+    }
+}
+
+/// The mark of a response that comes from another URL than that of the request.
+#[derive(Clone)]
+struct Redirected;
+
+/// Returns true if the client has followed a redirect to get this response.
+pub fn is_redirected(response: &Response<Incoming>) -> bool {
+    response.extensions().get::<Redirected>().is_some()
+}
+
+/// Removes the headers of a request that another host must not see. The name of the tenant is no credential, and
+/// without it data could be stored for another tenant.
+fn remove_credentials(headers: &mut HeaderMap) {
+    let is_secret = |(name, value): &(&HeaderName, &HeaderValue)| match name.as_str() {
+        "authorization" | "cookie" => true,
+        "x-scope-orgid" => false,
+        _ => value.is_sensitive(),
+    };
+    let secret: Vec<HeaderName> = headers.iter().filter(is_secret).map(|(name, _)| name.clone()).collect();
+    for name in secret {
+        headers.remove(name);
     }
 }
 
@@ -110,7 +151,8 @@ fn redirect<'r>(response: &'r Response<Incoming>, method: &Method) -> Option<&'r
 /// redirect send a complete URL or a complete path.
 fn resolve(base: &Uri, location: &str) -> anyhow::Result<Uri> {
     let location = location.split('#').next().unwrap_or_default();
-    if location.contains("://") {
+    // The query of a login page often has a whole URL.
+    if location.split_once("://").is_some_and(|(scheme, _)| !scheme.contains(['/', '?'])) {
         return parse_url(location).map_err(anyhow::Error::msg);
     }
     let scheme = base.scheme_str().unwrap_or("http");

@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 
+use super::failure::BadCredentials;
 use super::oauth2::OAuth2;
 use super::options::{Credentials, Text};
 use super::watched::Watched;
@@ -53,7 +54,8 @@ impl Authorizer {
                         Text::File(path) => made.with_context(|| path.display().to_string()),
                     }
                 };
-                let value = value.current(make).await?;
+                let value =
+                    value.current(make).await.map_err(|error| BadCredentials(format!("{error:#}")))?;
                 Ok(Some(HeaderValue::clone(&value)))
             }
             Authorizer::OAuth2(tokens) => tokens.value().await.context("oauth2").map(Some),

@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | `options.rs` | the options of a client: attributes and blocks that are the same for all components |
 //! | `client.rs` | the client: headers, authorization, redirects |
+//! | `failure.rs` | the reasons for a request without an answer |
 //! | `grpc.rs` | unary calls of gRPC |
 //! | `aws/` | signatures for AWS, and the keys for them |
 //! | `credentials.rs` | the `Authorization` header: fixed, from a file, or a token |
 //! | `oauth2.rs` | OAuth 2 tokens by client credentials, kept until they expire |
 //! | `transport.rs` | the connection pools: plain or TLS, direct or through a proxy |
+//! | `round_robin.rs` | requests that go in turn to all addresses of a name |
 //! | `repeat.rs` | when a request is sent again because a kept connection was closed |
 //! | `sockets.rs` | requests that only read, without TLS: waiting connections take little memory |
 //! | `stream.rs` | one connection of any type |
@@ -28,6 +30,7 @@ mod authorities;
 mod aws;
 mod client;
 mod credentials;
+mod failure;
 pub mod grpc;
 mod in_memory;
 mod names;
@@ -36,6 +39,7 @@ mod options;
 mod parts;
 mod polled_url;
 mod repeat;
+mod round_robin;
 mod sockets;
 mod stream;
 mod tls;
@@ -44,7 +48,8 @@ mod watched;
 
 pub use authorities::{Authorities, CertificateNeeded};
 pub use aws::AwsOptions;
-pub use client::{HttpClient, escape, parse_url, read};
+pub use client::{HttpClient, escape, is_redirected, parse_url, read};
+pub use failure::Failure;
 pub use in_memory::{
     IN_MEMORY_ADDRESS, InMemoryPage, OWN_PAGE, PageFuture, PageMaker, PageRequest, PageSource,
     in_memory_maker, in_memory_page, make_in_memory, serve_in_memory,

@@ -8,7 +8,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::future::Future;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -33,9 +33,13 @@ const NAMES_MAX: usize = 1 << 16;
 type Answer = Result<Arc<[SocketAddr]>, Arc<io::Error>>;
 type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 
-/// The resolver of all clients in the process, for hyper's connector.
+/// The resolver of all clients in the process.
 #[derive(Clone)]
 pub(super) struct Names(Arc<Lookups>);
+
+/// The resolver of hyper's connector. It has the address that every name leads to, if there is one.
+#[derive(Clone)]
+pub(super) struct Resolver(pub(super) Option<IpAddr>);
 
 struct Lookups {
     lookup: Box<Lookup>,
@@ -71,6 +75,13 @@ impl Names {
         SYSTEM.clone()
     }
 
+    /// Creates a resolver that finds these addresses for every name.
+    #[cfg(test)]
+    pub(super) fn fixed(addresses: Vec<SocketAddr>) -> Self {
+        let limits = Limits { threads: 1, threads_for_quick: 0, quick: QUICK };
+        Names::new(Box::new(move |_| Ok(addresses.clone())), limits)
+    }
+
     fn new(lookup: Box<Lookup>, limits: Limits) -> Self {
         Names(Arc::new(Lookups { lookup, limits, state: Mutex::default() }))
     }
@@ -84,7 +95,7 @@ impl Names {
     }
 }
 
-impl Service<Name> for Names {
+impl Service<Name> for Resolver {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = Arc<io::Error>;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
@@ -94,7 +105,10 @@ impl Service<Name> for Names {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        Box::pin(self.clone().find(name.as_str().into()))
+        match self.0 {
+            Some(ip) => Box::pin(std::future::ready(Ok(vec![SocketAddr::new(ip, 0)].into_iter()))),
+            None => Box::pin(Names::system().find(name.as_str().into())),
+        }
     }
 }
 

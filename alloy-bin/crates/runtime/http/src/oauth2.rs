@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
 use http_body_util::Full;
@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 
 use super::client::{USER_AGENT, escape, read};
 use super::credentials::{basic, sensitive};
+use super::failure::{BadCredentials, Failure};
 use super::options::OAuth2Options;
 use super::repeat::Repeat;
 use super::transport::Transport;
@@ -39,7 +40,7 @@ pub(super) struct OAuth2 {
 #[derive(Default)]
 struct State {
     token: Option<Token>,
-    failed: Option<(Instant, String)>,
+    failed: Option<(Instant, Failure, String)>,
     /// The way in which the server accepts the client's credentials, once one has worked.
     style: Option<Style>,
 }
@@ -77,10 +78,13 @@ impl OAuth2 {
         {
             return Ok(token.value.clone());
         }
-        if let Some((at, error)) = &state.failed
+        if let Some((at, failure, error)) = &state.failed
             && at.elapsed() < RETRY_AFTER
         {
-            bail!("{error}");
+            return Err(match failure {
+                Failure::Credentials => BadCredentials(error.clone()).into(),
+                _ => anyhow!("{error}"),
+            });
         }
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch(state.style)).await;
         match fetched.unwrap_or_else(|_| Err(anyhow!("no token within {TIMEOUT:?}"))) {
@@ -90,7 +94,7 @@ impl OAuth2 {
                 Ok(value)
             }
             Err(error) => {
-                state.failed = Some((Instant::now(), format!("{error:#}")));
+                state.failed = Some((Instant::now(), Failure::of(&error), format!("{error:#}")));
                 Err(error)
             }
         }
@@ -105,7 +109,8 @@ impl OAuth2 {
 
     /// Requests a token. Tries both ways to send the credentials if none has worked yet.
     async fn fetch(&self, style: Option<Style>) -> anyhow::Result<(Token, Style)> {
-        let secret = self.secret.current(|files| self.options.client_secret.read(files)).await?;
+        let secret = self.secret.current(|files| self.options.client_secret.read(files)).await;
+        let secret = secret.map_err(|error| BadCredentials(format!("{error:#}")))?;
         let first = style.unwrap_or(Style::Header);
         match self.ask(&secret, first).await {
             Ok(token) => Ok((token, first)),
@@ -160,7 +165,10 @@ impl OAuth2 {
         if !status.is_success() {
             // The error code by RFC 6749, section 5.2. Nothing else of the response is shown.
             let error = answer["error"].as_str().unwrap_or_default();
-            bail!("{token_url} answered with status {status} {}", error.chars().take(80).collect::<String>());
+            let error: String = error.chars().take(80).collect();
+            let text = format!("{token_url} answered with status {status} {error}");
+            let is_lasting = status.is_client_error() && !matches!(status.as_u16(), 408 | 429);
+            return Err(if is_lasting { BadCredentials(text).into() } else { anyhow!(text) });
         }
         let token =
             answer["access_token"].as_str().with_context(|| format!("{token_url} sent no access_token"))?;

@@ -1,7 +1,9 @@
 //! The options of an HTTP client, as read from the configuration.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
@@ -68,6 +70,14 @@ pub(super) struct ConnectionOptions {
     pub(super) is_watching: bool,
     /// The Unix socket for all connections; `None` means that the URL names the server.
     pub(super) socket: Option<PathBuf>,
+    /// True if requests go in turn to all addresses of the server's name.
+    pub(super) round_robin: bool,
+    /// The address for all connections; `None` means that the server's name is looked up.
+    pub(super) address: Option<IpAddr>,
+    /// The silence after which an HTTP/2 connection gets a ping, and the wait for its answer.
+    pub(super) ping: Option<(Duration, Duration)>,
+    /// True if each request has its own connection.
+    pub(super) keeps_none: bool,
 }
 
 /// The options for the proxy.
@@ -151,6 +161,25 @@ impl HttpClientOptions {
     /// Prepares the client for responses that last for minutes: broken connections are detected soon.
     pub fn watching(mut self) -> Self {
         self.connection.is_watching = true;
+        self
+    }
+
+    /// Sends requests in turn to all addresses of the server's name.
+    pub fn with_round_robin(mut self) -> Self {
+        self.connection.round_robin = true;
+        self
+    }
+
+    /// Sends a ping on an HTTP/2 connection that is silent for `after`, and closes it if there is no answer within
+    /// `timeout`.
+    pub fn with_ping(mut self, after: Duration, timeout: Duration) -> Self {
+        self.connection.ping = Some((after, timeout));
+        self
+    }
+
+    /// Opens a connection for each request.
+    pub fn without_kept_connections(mut self) -> Self {
+        self.connection.keeps_none = true;
         self
     }
 

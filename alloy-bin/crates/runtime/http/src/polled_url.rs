@@ -40,7 +40,10 @@ impl Decode for PolledUrl {
         let mut headers = HeaderMap::new();
         for (name, value) in body.optional("headers", BTreeMap::<String, Secret>::new()) {
             match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value.expose())) {
-                (Ok(name), Ok(value)) => drop(headers.insert(name, value)),
+                (Ok(name), Ok(mut value)) => {
+                    value.set_sensitive(true);
+                    headers.insert(name, value);
+                }
                 _ => body.error_at("headers", format!("header {name:?} or its value can't be sent")),
             }
         }

@@ -25,6 +25,7 @@ mod certificates;
 mod connections;
 mod kept;
 mod options;
+mod round_robin;
 mod signed;
 
 /// The limit for each wait; a longer wait means that the test hangs.
@@ -95,7 +96,11 @@ impl Drop for Server {
 
 impl Server {
     async fn start(tls: Option<rustls::ServerConfig>) -> Server {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        Server::start_at((Ipv4Addr::LOCALHOST, 0).into(), tls).await
+    }
+
+    async fn start_at(address: SocketAddr, tls: Option<rustls::ServerConfig>) -> Server {
+        let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let (seen, script): (Arc<Mutex<Vec<Seen>>>, Arc<Mutex<VecDeque<_>>>) = Default::default();
         let acceptor = tls.map(|config| TlsAcceptor::from(Arc::new(config)));

@@ -26,7 +26,7 @@ use tokio::net::UnixStream;
 use tower_service::Service;
 
 use super::in_memory;
-use super::names::Names;
+use super::names::Resolver;
 use super::options::{ConnectionOptions, ProxyOptions};
 use super::repeat::{REPEATS_MAX, Repeat};
 use super::sockets::Sockets;
@@ -52,7 +52,7 @@ const HTTP2_PING: (Duration, Duration) = (Duration::from_secs(60), Duration::fro
 const WATCHING_PING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(10));
 
 type Pool = Client<Connector, Full<Bytes>>;
-type Tcp = HttpConnector<Names>;
+type Tcp = HttpConnector<Resolver>;
 
 /// The connections of a client to all its servers.
 pub(super) struct Transport {
@@ -149,11 +149,12 @@ impl Transport {
 }
 
 fn pool(connector: Connector, options: &ConnectionOptions) -> Pool {
-    let (after, patience) = if options.is_watching { WATCHING_PING } else { HTTP2_PING };
+    let (after, patience) =
+        options.ping.unwrap_or(if options.is_watching { WATCHING_PING } else { HTTP2_PING });
     Client::builder(TokioExecutor::new())
         .timer(TokioTimer::new())
         .pool_timer(TokioTimer::new())
-        .pool_max_idle_per_host(IDLE_CONNECTIONS)
+        .pool_max_idle_per_host(if options.keeps_none { 0 } else { IDLE_CONNECTIONS })
         .http1_max_buf_size(HEAD_BYTES_MAX)
         .http2_max_header_list_size(HEAD_BYTES_MAX as u32)
         .http1_max_headers(HEADERS_MAX)
@@ -168,7 +169,7 @@ fn pool(connector: Connector, options: &ConnectionOptions) -> Pool {
 }
 
 fn tcp(options: &ConnectionOptions) -> Tcp {
-    let mut tcp = HttpConnector::new_with_resolver(Names::system());
+    let mut tcp = HttpConnector::new_with_resolver(Resolver(options.address));
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));

@@ -192,3 +192,46 @@ async fn redirects_are_followed_and_credentials_stay_with_their_host() {
     see_other.redirect(303, "/");
     assert_eq!(send(&with, Method::POST, &see_other.http(), "").await, Ok(StatusCode::SEE_OTHER));
 }
+
+#[tokio::test]
+async fn secret_headers_of_a_request_do_not_follow_it_to_another_host() {
+    let (first, second) = (Server::start(None).await, Server::start(None).await);
+    first.redirect(302, "/login?back=http://a/b");
+    first.redirect(307, &second.http());
+    let mut secret = http::HeaderValue::from_static("s");
+    secret.set_sensitive(true);
+    let request = Request::post(first.http()).header("authorization", "s").header("accept", "s");
+    let request = request.header("api-key", &secret).header("x-scope-orgid", &secret).body(Bytes::new());
+    let response = HttpClient::new(&HttpClientOptions::default()).send(request.unwrap()).await.unwrap();
+    assert!(is_redirected(&response));
+    let names = ["authorization", "api-key", "accept", "x-scope-orgid"];
+    assert_eq!(first.last().uri, "/login?back=http://a/b");
+    assert_eq!(names.map(|name| first.last().header(name).to_owned()), ["s"; 4]);
+    assert_eq!(names.map(|name| second.last().header(name).to_owned()), ["-", "-", "s", "s"]);
+}
+
+#[tokio::test]
+async fn wrong_credentials_are_told_from_an_outage() {
+    let server = Server::start(None).await;
+    let failure = async |client: &HttpClient, url: &str| {
+        Failure::of(&client.send(Request::post(url).body(Bytes::new()).unwrap()).await.unwrap_err())
+    };
+    for (status, expected) in
+        [(401, Failure::Credentials), (400, Failure::Credentials), (503, Failure::Other)]
+    {
+        let tokens = Server::start(None).await;
+        tokens.json(status, "{}");
+        let url = tokens.http();
+        let client =
+            client(&format!("oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = {url:?}\n}}"));
+        assert_eq!(failure(&client, &server.http()).await, expected, "{status}");
+        assert_eq!(failure(&client, &server.http()).await, expected, "{status}, remembered");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let missing = client(&format!("bearer_token_file = {:?}", folder.path().join("missing")));
+    assert_eq!(failure(&missing, &server.http()).await, Failure::Credentials);
+    let down = tokio::net::TcpSocket::new_v4().unwrap();
+    down.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let url = format!("http://{}/", down.local_addr().unwrap());
+    assert_eq!(failure(&client("enable_http2 = true"), &url).await, Failure::Unreachable);
+}
