@@ -25,6 +25,7 @@
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
 //! | `snappy.rs` | piece -> compressed block; many blocks -> one request body |
 //! | `compression.rs` | compressed bodies -> plain ones, within a size limit |
+//! | `series_list.rs` | choosing some series of a request |
 //! | `split.rs` | splitting a request body, for endpoints that refuse all of it because of one part |
 //!
 //! A *piece* is a complete protobuf message whose only field is repeated, so pieces can be
@@ -59,6 +60,7 @@ pub mod protobuf;
 mod remote_write;
 mod remote_write_2;
 mod remote_write_request;
+mod series_list;
 mod shared_values;
 mod snappy;
 mod split;
@@ -84,6 +86,7 @@ pub use remote_write_2::{
     REMOTE_WRITE_2_HEADERS, RemoteWrite2Encoder, is_remote_write_2, join_remote_write_2, older_remote_write,
 };
 pub use remote_write_request::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
+pub use series_list::{SeriesKey, SeriesList};
 pub use shared_values::SharedValues;
 pub use snappy::{Splice, SpliceError, compress, decompress, decompressed_len, join};
 pub use split::{Part, split};

@@ -88,7 +88,7 @@ fn split_series(series: &[u8]) -> Option<[Part; 2]> {
 }
 
 /// Counts the samples and histograms of a series, or the lines of a stream.
-fn items(number: u64, element: &[u8]) -> u32 {
+pub(super) fn items(number: u64, element: &[u8]) -> u32 {
     Fields::of(element).flatten().filter(|(field, _)| is_item(number, *field)).count() as u32
 }
 
