@@ -119,7 +119,8 @@ def push_what_is_refused() -> None:
     push("limits", stamped(["line 0 old"] * 3, 7200))
     # Loki 3.5 answers 204 if the last stream of a request is a good one, and drops the others without a word.
     push("limits", good("limits", 20), [], stamped(["line 0 third"] * 7))
-    for reason, count in {"too_large": 2, "out_of_order": 3, "stream_limit": 7}.items():
+    # The answer does not tell how many lines the third stream had.
+    for reason, count in {"too_large": 2, "out_of_order": 3, "stream_limit": 1}.items():
         wait_until(f"{count} lines are refused for {reason}", lambda count=count, label=f'reason="{reason}"': ONE.total(REJECTED, label) == count)
 
 

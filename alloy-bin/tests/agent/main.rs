@@ -22,6 +22,7 @@ mod otlp;
 mod own_metrics;
 mod own_traces;
 mod pushed_logs;
+mod refusals;
 mod relabel_like_prometheus;
 mod released;
 mod reload;

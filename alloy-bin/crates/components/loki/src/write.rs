@@ -10,8 +10,8 @@ use bytes::Bytes;
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Rejection, Retry, Sink, SinkArguments,
-    SinkComponent, WalBlock, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit, Sink,
+    SinkArguments, SinkComponent, WalBlock, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
@@ -31,6 +31,7 @@ struct EndpointArguments {
     batch_size: ByteSize,
     batch_wait: Duration,
     retry: Retry,
+    retry_limit: RetryLimit,
     tenant_id: Option<String>,
 }
 
@@ -56,16 +57,14 @@ impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[
-                ("max_backoff_retries", "lines are sent again until the endpoint has them"),
-                ("queue_config", "the queue is the log on disk, which max_bytes in the block wal limits"),
-            ],
+            &[("queue_config", "the queue is the log on disk, which max_bytes in the block wal limits")],
         );
         let arguments = EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
             batch_size: body.optional("batch_size", ByteSize(1 << 20)),
             batch_wait: body.optional("batch_wait", Duration::from_secs(1)),
             retry: Retry::read(body),
+            retry_limit: RetryLimit::read(body),
             tenant_id: body.optional("tenant_id", None),
         };
         if arguments.batch_size.0 == 0 {
@@ -75,7 +74,7 @@ impl Decode for EndpointArguments {
     }
 }
 
-/// The maximum number of simultaneous requests to each endpoint.
+/// The maximum number of simultaneous requests for each tenant of an endpoint.
 const LANES: usize = 4;
 
 /// Returns the size by which a request is limited: its uncompressed size, as in Promtail and Alloy.
@@ -99,8 +98,8 @@ pub struct Endpoints {
 }
 
 impl EndpointArguments {
-    /// Returns the options of the endpoint, and its tenant.
-    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<(Options, String)> {
+    /// Returns the options of the endpoint, its policy, and its tenant.
+    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<(Options, Policy, String)> {
         let tenant = self.tenant_id.clone().unwrap_or_default();
         let mut fixed = LOKI_PUSH_HEADERS.to_vec();
         if !tenant.is_empty() {
@@ -116,7 +115,7 @@ impl EndpointArguments {
         };
         let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
         options.clearance = Some(Arc::new(context.ownership.owner_fence()));
-        Ok((options, tenant))
+        Ok((options, Policy::default().with_limit(self.retry_limit).with_tenants(), tenant))
     }
 }
 
@@ -284,7 +283,7 @@ mod tests {
         check("", "max_streams = 0", "");
         check("", "max_streams = 5", "limit streams in Loki");
         check("queue_config { }", "", "max_bytes in the block wal");
-        check("max_backoff_retries = 3", "", "sent again until");
+        check("max_backoff_retries = 3", "", "");
     }
 
     #[test]

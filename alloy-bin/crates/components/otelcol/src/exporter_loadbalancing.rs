@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::balancing::{OfSignal, Resolver, Routing, SLOTS, Slots};
-use crate::otlp::{
-    Balance, ClientBlock, Common, DebugMetrics, Destination, Exporter, grpc_urls, read_grpc_client,
-};
+use crate::otlp::{Balance, ClientBlock, Common, DebugMetrics, Destination, Exporter, grpc_urls};
 use alloy_component::{ConsumeError, Context, ExportType};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{Backends, Dialect, Group, Sink, SinkArguments, SinkComponent};
@@ -66,8 +64,7 @@ impl Decode for Otlp {
 
 impl Decode for Client {
     fn decode(body: &mut Body<'_>) -> Self {
-        read_grpc_client(body);
-        Client(ClientBlock::without_endpoint(body))
+        Client(ClientBlock::without_endpoint(body).with_grpc(body))
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::otlp::{ClientBlock, Common, Destination, Exporter, grpc_urls, read_grpc_client};
+use crate::otlp::{ClientBlock, Common, Destination, Exporter, grpc_urls};
 use alloy_component::Context;
 use alloy_config::{Body, Decode};
 use alloy_delivery::{Dialect, SinkArguments, SinkComponent};
@@ -36,8 +36,7 @@ impl Decode for Arguments {
 
 impl Decode for Client {
     fn decode(body: &mut Body<'_>) -> Self {
-        read_grpc_client(body);
-        let client = Client(ClientBlock::read(body));
+        let client = Client(ClientBlock::read(body).with_grpc(body));
         if !client.0.endpoint.is_empty()
             && let Err(reason) = grpc_urls(&client.0.endpoint, client.0.insecure)
         {

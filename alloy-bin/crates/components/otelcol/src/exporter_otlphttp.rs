@@ -57,10 +57,7 @@ impl Decode for Client {
             &[
                 ("compression_params", "the level of compression is fixed"),
                 ("cookies", "the cookies of answers are not sent back"),
-                ("disable_keep_alives", KEPT),
                 ("force_attempt_http2", "HTTP/2 is used where the endpoint offers it"),
-                ("http2_ping_timeout", KEPT),
-                ("http2_read_idle_timeout", KEPT),
                 ("idle_conn_timeout", KEPT),
                 ("max_conns_per_host", KEPT),
                 ("max_idle_conns", KEPT),
@@ -68,7 +65,7 @@ impl Decode for Client {
             ],
         );
         let client = Client {
-            common: ClientBlock::read(body).with_proxy(body),
+            common: ClientBlock::read(body).with_proxy(body).with_http(body),
             timeout: body.optional("timeout", Duration::from_secs(30)),
         };
         if client.timeout.is_zero() {

@@ -20,8 +20,8 @@ use tokio::time::{MissedTickBehavior, interval_at};
 
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_delivery::{
-    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Retry, Sink, SinkArguments,
-    SinkComponent, WalBlock,
+    Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry, Sink,
+    SinkArguments, SinkComponent, WalBlock,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
@@ -93,7 +93,7 @@ impl EndpointArguments {
         external: &Labels,
         storage: &Path,
         default_deadline: Duration,
-    ) -> anyhow::Result<(Options, EndpointState)> {
+    ) -> anyhow::Result<(Options, Policy, EndpointState)> {
         let queue = &self.queue;
         let retry = Retry {
             min_backoff: queue.min_backoff,
@@ -130,7 +130,7 @@ impl EndpointArguments {
                 ("prometheus_remote_storage_shards_max", queue.max_shards),
             ],
         };
-        Ok((options, state))
+        Ok((options, Policy::default().with_series(), state))
     }
 }
 

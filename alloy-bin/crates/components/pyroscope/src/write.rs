@@ -10,8 +10,8 @@ use crate::request::{encode, unpack};
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{
-    Batching, EndpointBlock, Form, Group, Options, Piece, Retry, Sink, SinkArguments, SinkComponent,
-    WalBlock, WalSettings,
+    Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Retry, RetryLimit, Sink, SinkArguments,
+    SinkComponent, WalBlock, WalSettings,
 };
 use alloy_formats::SpliceError;
 use alloy_formats::telemetry::{Labels, Page, Profile, ProfileBatch, ProfileContent, write_metrics};
@@ -29,6 +29,7 @@ pub struct Arguments {
 struct EndpointArguments {
     common: EndpointBlock,
     retry: Retry,
+    retry_limit: RetryLimit,
 }
 
 /// The maximum number of simultaneous requests to each endpoint. Each request has one profile.
@@ -60,17 +61,15 @@ impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[
-                ("max_backoff_retries", "profiles are sent again until the endpoint has them"),
-                (
-                    "debug_info_upload_timeout",
-                    "only pyroscope.ebpf, which is not here, uploads debug information",
-                ),
-            ],
+            &[(
+                "debug_info_upload_timeout",
+                "only pyroscope.ebpf, which is not here, uploads debug information",
+            )],
         );
         EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),
             retry: Retry::read(body),
+            retry_limit: RetryLimit::read(body),
         }
     }
 }
@@ -120,7 +119,11 @@ impl SinkArguments for Arguments {
 
     fn open(&self, context: &Context) -> anyhow::Result<Endpoints> {
         let all = Group::open(&self.endpoints, context, |endpoint| {
-            Ok((endpoint.options(&self.wal, context)?, ()))
+            Ok((
+                endpoint.options(&self.wal, context)?,
+                Policy::default().with_limit(endpoint.retry_limit),
+                (),
+            ))
         })?;
         let all = all.when_full(self.wal.when_full);
         Ok(Endpoints { id: context.id.clone(), external_labels: self.external_labels.clone(), all })

@@ -1,120 +1,240 @@
-//! Decides which parts of a refused request are sent alone. The request is halved again and again,
-//! so that one bad series among thousands is found with about twenty requests. The number of
-//! requests is limited, because sometimes an endpoint refuses everything.
+//! Delivers a batch. If the endpoint refuses it, or it fails beyond the retry limit, the batch is halved again and
+//! again until only the bad items are left. The parts are sent in order.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::HashMap;
 
-use super::Piece;
-use super::lane::Pending;
+use tokio::time::Instant;
+
+use super::Rejection;
+use super::by_series::SeriesSearch;
+use super::culprits::{Culprit, Suspicion};
+use super::delivery::{Closing, Delivery, Extent, Refused, Sent, Tries, items};
+use super::lane::{Lane, Pending};
 use super::options::Form;
+use super::witness::Witnesses;
+use alloy_formats::SeriesList;
 
-/// Maximum number of requests that one refused request may cost. Finding one bad series among 2,000
-/// takes 2 x 11 requests, wherever it is.
-const REQUESTS_MAX: usize = 128;
-/// The limit after splitting has repeatedly saved nothing: enough to notice when that changes.
-const REQUESTS_MIN: usize = 2;
+/// The number of times that an item must fail right after the endpoint has taken other data, before it is given up. An
+/// endpoint that fails every second request at random does so in one of 256 cases.
+const CONFIRMATIONS: u32 = 8;
+/// The number of refused items in a batch from which a source without any good item is a culprit.
+const SOURCE_ITEMS_MIN: u64 = 64;
 
-/// Number of additional requests that are allowed for each part that is taken: if many series are
-/// bad, continuing is worth its requests as long as it saves others.
-const EARNED: usize = 2;
-const EARNED_MAX: usize = 512;
-
-/// Number of requests that splitting may cost now. It is halved each time splitting saves nothing,
-/// and reset to the maximum when it saves something.
-pub(super) struct Patience(AtomicUsize);
-
-impl Default for Patience {
-    fn default() -> Self {
-        Patience(AtomicUsize::new(REQUESTS_MAX))
-    }
+/// The history of a part.
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    /// The part is the whole batch.
+    Whole,
+    /// The part belongs to a request that was refused.
+    Refused,
+    /// The part is left over from a search by series, where it may have reached the retry limit.
+    LeftOver,
+    /// The part belongs to a request that has failed while the endpoint took others.
+    Failing,
 }
 
-impl Patience {
-    fn learn(&self, has_saved: bool) {
-        let requests = self.0.load(Ordering::Relaxed);
-        let next = if has_saved { REQUESTS_MAX } else { (requests / 2).max(REQUESTS_MIN) };
-        self.0.store(next, Ordering::Relaxed);
-    }
+/// The delivery of one batch.
+pub(super) struct Apart<'a> {
+    delivery: &'a Delivery,
+    lane: &'a Lane,
+    began: Instant,
+    /// The parts that still have to be sent; the last one is next.
+    rest: Vec<(Vec<Pending>, Stage)>,
+    may_search_series: bool,
+    witnesses: Witnesses,
+    /// The number of dropped items of each source, or `None` if the endpoint has taken some.
+    dropped: HashMap<u64, Option<u64>>,
 }
 
-/// The parts of one refused request that still have to be sent, in order.
-pub(super) struct Apart<'p> {
-    patience: &'p Patience,
-    /// The parts; the last one is sent next. The number beside each part is how many requests are
-    /// reserved for the parts after it.
-    rest: Vec<(Vec<Pending>, usize)>,
-    requests: usize,
-    earned: usize,
-    has_saved: bool,
-}
-
-impl<'p> Apart<'p> {
-    pub(super) fn new(patience: &'p Patience) -> Self {
-        let requests = patience.0.load(Ordering::Relaxed);
-        Apart { patience, rest: Vec::new(), requests, earned: 0, has_saved: false }
-    }
-
-    /// The next part to send, and the number of requests that are reserved for the parts after it.
-    pub(super) fn next(&mut self) -> Option<(Vec<Pending>, usize)> {
-        self.rest.pop()
-    }
-
-    /// Notes that a part was taken.
-    pub(super) fn taken(&mut self) {
-        self.has_saved = true;
-        if self.earned < EARNED_MAX {
-            self.earned += EARNED;
-            self.requests += EARNED;
-        }
-    }
-
-    /// Notes that a part was refused. Its halves are sent next if it can be split and enough
-    /// requests are left; otherwise the part is returned. With `is_free` the halves do not count.
-    pub(super) fn refused(
-        &mut self,
-        mut part: Vec<Pending>,
-        kept: usize,
-        is_free: bool,
-        form: &Form,
-    ) -> Result<(), Vec<Pending>> {
-        if is_free {
-            self.requests += 2;
-        }
-        let free = self.requests.saturating_sub(kept);
-        if free < 2 {
-            return Err(part);
-        }
-        let right = match part.len() {
-            0 => return Err(part),
-            1 => match halves(part.remove(0), form) {
-                Ok([left, right]) => {
-                    part.push(left);
-                    vec![right]
-                }
-                Err(whole) => return Err(vec![whole]),
-            },
-            records => part.split_off(records / 2),
+impl<'a> Apart<'a> {
+    /// Sends the records until the endpoint has taken or refused each, or the sender closes.
+    pub(super) async fn deliver(delivery: &'a Delivery, lane: &'a Lane, batch: Vec<Pending>) {
+        let mut apart = Apart {
+            delivery,
+            lane,
+            began: Instant::now(),
+            rest: vec![(batch, Stage::Whole)],
+            may_search_series: delivery.policy.has_series,
+            witnesses: Witnesses::default(),
+            dropped: HashMap::new(),
         };
-        self.requests -= 2;
-        // The right half can use the requests that the left half does not need.
-        let for_right = (free - 2) / 4;
-        self.rest.push((right, kept));
-        self.rest.push((part, kept + for_right));
+        lane.culprits().sweep(apart.began);
+        while let Some((part, stage)) = apart.rest.pop() {
+            if apart.send(part, stage).await.is_err() {
+                return;
+            }
+        }
+        for (source, dropped) in apart.dropped {
+            if dropped.is_some_and(|items| items >= SOURCE_ITEMS_MIN) {
+                lane.culprits().refused((source, None), apart.began);
+            }
+        }
+    }
+
+    async fn send(&mut self, mut part: Vec<Pending>, stage: Stage) -> Result<(), Closing> {
+        let has_culprits = part.iter().any(|pending| self.lane.culprits().has(pending.piece.lane));
+        if has_culprits && stage != Stage::Failing && self.search_series(&mut part, None).await? {
+            return Ok(());
+        }
+        let extent = if stage == Stage::Whole { Extent::Whole(self.lane) } else { Extent::Part };
+        let mut tries = match stage {
+            Stage::Whole | Stage::Refused => self.delivery.tries(),
+            Stage::LeftOver | Stage::Failing => self.delivery.tries().beyond_limit(),
+        };
+        let sent = match self.delivery.send(&mut part, extent, &mut tries).await? {
+            Sent::Failing(_) if stage != Stage::Failing || self.is_last_step(&part) => {
+                // The box keeps the future of a lane small.
+                Box::pin(self.test(&mut part, extent, &mut tries)).await?
+            }
+            sent => sent,
+        };
+        match sent {
+            Sent::Done if has_culprits || stage != Stage::Whole => self.note_taken(&part),
+            Sent::Done => {}
+            Sent::Refused(refused) if !refused.is_worth_splitting() => self.delivery.give_up(&part, &refused),
+            Sent::Refused(refused) => {
+                if refused.reason == Rejection::TooLarge
+                    || !self.search_series(&mut part, Some(&refused)).await?
+                {
+                    self.halve(part, &refused, Stage::Refused);
+                }
+            }
+            Sent::Failing(refused) => self.halve(part, &refused, Stage::Failing),
+        }
         Ok(())
     }
 
-    /// Ends the splitting after all parts were sent, and adjusts the limit for the next request.
-    pub(super) fn end(self) {
-        self.patience.learn(self.has_saved);
+    /// Sends a part of remote write by targets and metrics. Returns false if that is not possible.
+    async fn search_series(
+        &mut self,
+        part: &mut Vec<Pending>,
+        refused: Option<&Refused>,
+    ) -> Result<bool, Closing> {
+        let search =
+            self.may_search_series.then(|| SeriesSearch::new(self.delivery, self.lane, self.began, part));
+        let Some(search) = search.flatten() else { return Ok(false) };
+        let left = Box::pin(search.run(refused)).await?;
+        if left.iter().all(Option::is_none) {
+            self.delivery.all_done(part);
+            return Ok(true);
+        }
+        for (pending, left) in part.iter_mut().zip(left) {
+            pending.set_content(left);
+        }
+        self.may_search_series = false;
+        self.rest.push((std::mem::take(part), Stage::LeftOver));
+        Ok(true)
+    }
+
+    /// Repeats a part that has reached the retry limit until it no longer fails, or until it has failed again right
+    /// after the endpoint took other data. If no other data is being sent, single items are sent ahead.
+    async fn test(
+        &mut self,
+        part: &mut Vec<Pending>,
+        extent: Extent<'_>,
+        tries: &mut Tries,
+    ) -> Result<Sent, Closing> {
+        let mut needs_witness = false;
+        loop {
+            let mut successes = self.delivery.successes(&part[0].piece);
+            if needs_witness {
+                let is_last_step = self.is_last_step(part);
+                let mut queued = self.lane.take_all();
+                let later = self.rest.iter_mut().rev().map(|(part, _)| part).chain([&mut queued]);
+                let (earlier, parts) = match is_last_step {
+                    true => (part.as_slice(), later.collect()),
+                    false => (&[][..], [&mut *part].into_iter().chain(later).collect()),
+                };
+                let sent = self.witnesses.send(self.delivery, earlier, parts).await;
+                self.lane.put_back(queued);
+                sent?;
+            }
+            needs_witness = true;
+            let works = tokio::time::timeout(tries.take_wait(), successes.next());
+            let works = self.delivery.closing.run_until_cancelled(works).await.ok_or(Closing)?.is_ok();
+            let failures_before = tries.failures();
+            for count in 1.. {
+                let sent = self.delivery.send(part, extent, tries).await?;
+                if !matches!(sent, Sent::Failing(_)) {
+                    return Ok(sent);
+                }
+                // After a failure of another kind, time has passed.
+                if !works || tries.failures() != failures_before + count {
+                    break;
+                }
+                if count == CONFIRMATIONS || !self.is_last_step(part) {
+                    self.delivery.client.standing.takes();
+                    return Ok(sent);
+                }
+                tries.take_wait();
+            }
+        }
+    }
+
+    /// Sends the halves of the part next, or drops it if it is not split any further.
+    fn halve(&mut self, mut part: Vec<Pending>, refused: &Refused, stage: Stage) {
+        let is_last = refused.reason != Rejection::TooLarge && self.is_last_step(&part);
+        if !is_last && let Some(right) = split_off(&mut part, &self.delivery.options.batching.form) {
+            self.rest.extend([(right, stage), (part, stage)]);
+            return;
+        }
+        self.delivery.give_up(&part, refused);
+        if self.delivery.policy.has_series {
+            if let (1, Some(series)) = (items(&part), self.culprits_in(&part)) {
+                series.into_iter().for_each(|culprit| self.lane.culprits().refused(culprit, self.began));
+            }
+            return;
+        }
+        for pending in part.iter().filter(|_| !is_last || items(&part) == 1) {
+            if let Some(dropped) = self.dropped.entry(pending.piece.lane).or_insert(Some(0)) {
+                *dropped += u64::from(pending.piece.items);
+            }
+        }
+    }
+
+    /// Returns true if a search ends at this part: it cannot be split, or has no items as metadata, or only known culprits.
+    fn is_last_step(&self, part: &[Pending]) -> bool {
+        let mut records = part.iter().filter(|pending| !pending.is_sent());
+        let (first, second) = (records.next(), records.next());
+        let is_indivisible =
+            |only: &Pending| (self.delivery.options.batching.form.split)(&only.piece.body).is_none();
+        if items(part) == 0 || second.is_none() && first.is_some_and(is_indivisible) {
+            return true;
+        }
+        if !first.is_some_and(|first| self.lane.culprits().has(first.piece.lane)) {
+            return false;
+        }
+        let is_known = |culprit| self.lane.culprits().suspicion(culprit, self.began) == Suspicion::Known;
+        let is_one_unit = second.is_none() || self.delivery.policy.has_series;
+        is_one_unit && self.culprits_in(part).is_some_and(|all| all.into_iter().all(is_known))
+    }
+
+    /// Returns the series of the part, or its sources if it has no series.
+    fn culprits_in(&self, part: &[Pending]) -> Option<Vec<Culprit>> {
+        let mut all = Vec::new();
+        for Pending { piece, .. } in part.iter().filter(|pending| !pending.is_sent()) {
+            if self.delivery.policy.has_series {
+                all.extend(SeriesList::read(&piece.body)?.keys().map(|key| (piece.lane, Some(key))));
+            } else {
+                all.push((piece.lane, None));
+            }
+        }
+        Some(all)
+    }
+
+    fn note_taken(&mut self, part: &[Pending]) {
+        for pending in part {
+            self.dropped.insert(pending.piece.lane, None);
+            self.lane.culprits().forget((pending.piece.lane, None));
+        }
     }
 }
 
-/// Splits one record into two parts. The record is acknowledged with the second part.
-#[allow(clippy::result_large_err, reason = "what cannot be split is given back as it is")]
-fn halves(pending: Pending, form: &Form) -> Result<[Pending; 2], Pending> {
-    let Some([left, right]) = (form.split)(&pending.piece.body) else { return Err(pending) };
-    let piece =
-        |part: alloy_formats::Part| Piece { body: part.body, items: part.items, ..pending.piece.clone() };
-    let left = Pending { position: None, piece: piece(left), since: pending.since, _room: None };
-    Ok([left, Pending { piece: piece(right), ..pending }])
+/// Removes and returns the second half of the part. A record that is split is acknowledged with that half.
+fn split_off(part: &mut Vec<Pending>, form: &Form) -> Option<Vec<Pending>> {
+    let [only] = part.as_mut_slice() else { return (part.len() > 1).then(|| part.split_off(part.len() / 2)) };
+    let [left, right] = (form.split)(&only.piece.body)?;
+    let left = only.part(left);
+    only.set_content(Some(right));
+    Some(std::mem::replace(part, vec![left]))
 }

@@ -2,24 +2,26 @@
 
 use std::time::Duration;
 
+use super::Policy;
 use super::options::Retry;
 
 /// The longest wait that an endpoint can demand with `Retry-After`. An endpoint that sends a wrong
 /// value must not stop delivery until the log is full.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
-/// Waits that double after each try. Each wait is random between its half and its full length, so
-/// that many agents do not return at the same moment.
+/// Waits that grow after each try. Each wait is shortened at random, so that many agents do not return at the same
+/// moment.
 pub(super) struct Backoff {
     retry: Retry,
+    policy: Policy,
     wait: Duration,
     /// Number of failed tries.
     pub(super) failures: u32,
 }
 
 impl Backoff {
-    pub(super) fn new(retry: Retry) -> Self {
-        Backoff { retry, wait: retry.min_backoff, failures: 0 }
+    pub(super) fn new(retry: Retry, policy: Policy) -> Self {
+        Backoff { retry, policy, wait: retry.min_backoff, failures: 0 }
     }
 
     /// Notes a failed try and returns the wait before the next one. `after` is the endpoint's
@@ -27,10 +29,11 @@ impl Backoff {
     pub(super) fn next(&mut self, after: Option<Duration>) -> Duration {
         self.failures += 1;
         let wait = self.wait;
-        self.wait = (wait * 2).min(self.retry.max_backoff);
+        let longer = Duration::try_from_secs_f64(wait.as_secs_f64() * self.policy.backoff_factor);
+        self.wait = longer.unwrap_or(Duration::MAX).min(self.retry.max_backoff);
         let chance =
             f64::from(std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), self.failures) as u32);
-        wait.mul_f64(0.5 + 0.5 * chance / f64::from(u32::MAX))
+        wait.mul_f64(1.0 - self.policy.backoff_jitter.clamp(0.0, 1.0) * chance / f64::from(u32::MAX))
             .max(after.unwrap_or_default().min(RETRY_AFTER_MAX))
     }
 }
@@ -41,12 +44,13 @@ mod tests {
     use super::*;
 
     fn backoff(min: u64, max: u64) -> Backoff {
-        Backoff::new(Retry {
+        let retry = Retry {
             min_backoff: Duration::from_millis(min),
             max_backoff: Duration::from_millis(max),
             on_too_many_requests: OnTooManyRequests::Retry,
             age_limit: None,
-        })
+        };
+        Backoff::new(retry, Policy::default())
     }
 
     #[test]
@@ -59,6 +63,13 @@ mod tests {
             varied |= wait > full / 2 + full / 8 && wait < full - full / 8;
         }
         assert!(varied, "thirty-four waits all at the edge of their range");
+    }
+
+    #[test]
+    fn the_growth_and_the_jitter_can_be_set() {
+        let policy = Policy { backoff_factor: 3.0, backoff_jitter: 0.0, ..Policy::default() };
+        let mut backoff = Backoff { policy, ..backoff(1000, 20_000) };
+        assert_eq!([(); 4].map(|()| backoff.next(None).as_secs()), [1, 3, 9, 20]);
     }
 
     #[test]

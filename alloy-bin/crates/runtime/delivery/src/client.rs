@@ -1,5 +1,6 @@
 //! Sends one POST and interprets its answer.
 
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -8,18 +9,21 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
 use super::Rejection;
-use super::answer::{Obstacle, Verdict};
-use super::options::{Dialect, Endpoint, NewerForm, OnTooManyRequests};
+use super::answer::{Count, Obstacle, Verdict};
+#[cfg(feature = "otelcol")]
+use super::options::Dialect;
+use super::options::{Endpoint, NewerForm, OnTooManyRequests};
 use super::standing::Standing;
+use super::successes::Successes;
 use alloy_formats::telemetry::Work;
-use alloy_http::HttpClient;
+use alloy_http::{Failure, HttpClient, is_redirected};
 
 /// The header that names the tenant that owns the data.
 pub(super) const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
 
 /// Maximum number of bytes that are read of an answer. Loki and Mimir first list the data that they
 /// refuse, and give the reason at the end.
-const ANSWER_BYTES: usize = 16 << 10;
+pub(super) const ANSWER_BYTES: usize = 16 << 10;
 /// Maximum number of bytes of an answer that are logged.
 const SHOWN_BYTES: usize = 512;
 /// The longest wait for the body of an answer after its headers.
@@ -28,12 +32,12 @@ const BODY_PATIENCE: Duration = Duration::from_secs(5);
 /// The result of a request.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The endpoint has taken the data.
+    /// The endpoint has taken the data, or all of it that it ever will.
     Taken {
         /// Number of items that the endpoint has written, if the answer contains it.
         written: Option<u64>,
-        /// Number of items that the endpoint will never take, with its reason.
-        rejected: Option<(u64, String)>,
+        /// The items that the endpoint will never take.
+        rejected: Option<Rejected>,
     },
     /// The data was not taken, although nothing is wrong with it. It can be sent again later.
     Later {
@@ -61,16 +65,38 @@ pub(super) enum Outcome {
     },
 }
 
+/// The refused items of a request whose other items are stored.
+#[derive(Debug)]
+pub(super) struct Rejected {
+    pub(super) count: Count,
+    pub(super) reason: Rejection,
+    /// The error text for the log line.
+    pub(super) why: String,
+}
+
 impl Outcome {
+    /// The result of a request that was not successful. `written` is the number of stored items from the headers.
+    pub(super) fn of(verdict: Verdict, why: String, after: Option<Duration>, written: Option<u64>) -> Self {
+        match verdict {
+            Verdict::Keep(obstacle) => Outcome::Later { obstacle, why, after },
+            Verdict::Split(reason) => Outcome::Never { why, reason, written },
+            // The text says that a part is stored, so a header without any item was not filled in.
+            Verdict::Partial(reason, count) => Outcome::Taken {
+                written: written.filter(|written| *written > 0),
+                rejected: Some(Rejected { count, reason, why }),
+            },
+        }
+    }
+
     /// The result of a request without a complete answer.
     pub(super) fn unavailable(why: String) -> Self {
         Outcome::Later { obstacle: Obstacle::Unavailable, why, after: None }
     }
 
-    /// The reason why the endpoint has not taken the data, or `None` if it has.
+    /// The reason why the endpoint has not taken all data, or `None` if it has.
     fn trouble(&self) -> Option<&str> {
         match self {
-            Outcome::Taken { .. } => None,
+            Outcome::Taken { rejected, .. } => rejected.as_ref().map(|rejected| rejected.why.as_str()),
             Outcome::Later { why, .. } | Outcome::Never { why, .. } | Outcome::NotUnderstood { why } => {
                 Some(why)
             }
@@ -85,12 +111,16 @@ pub(super) struct Client {
     on_too_many_requests: OnTooManyRequests,
     /// Remembers whether the endpoint refuses every request now.
     pub(super) standing: Standing,
+    pub(super) successes: Successes,
+    /// Items that count as sent, although the endpoint may have refused them.
+    pub(super) uncertain_items: AtomicU64,
 }
 
 impl Client {
     pub(super) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
         let http = HttpClient::new(&endpoint.http);
-        Client { http, endpoint, on_too_many_requests, standing: Standing::default() }
+        let (standing, successes, uncertain_items) = Default::default();
+        Client { http, endpoint, on_too_many_requests, standing, successes, uncertain_items }
     }
 
     /// Sends the body once. `newer` is the newer form, if the body has it; `tenant` is set if it is
@@ -106,7 +136,13 @@ impl Client {
             None => Some(self.endpoint.url.clone()),
             Some(backends) => backends.url(lane),
         };
-        let Some(url) = url else { return Outcome::unavailable("no backend is known".to_owned()) };
+        let Some(url) = url else {
+            return Outcome::Later {
+                obstacle: Obstacle::Outage,
+                why: "no backend is known".to_owned(),
+                after: None,
+            };
+        };
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = url.clone();
@@ -129,7 +165,15 @@ impl Client {
         }
         let outcome = match tokio::time::timeout(self.endpoint.timeout, self.http.send(request)).await {
             Ok(Ok(response)) => self.judge(response, newer).await,
-            Ok(Err(error)) => Outcome::unavailable(describe(&error)),
+            Ok(Err(error)) => {
+                let obstacle = match Failure::of(&error) {
+                    Failure::Credentials => Obstacle::Credentials,
+                    Failure::Unreachable => Obstacle::Outage,
+                    _ => Obstacle::Unavailable,
+                };
+                // hyper puts the important part of an error into its source.
+                Outcome::Later { obstacle, why: format!("{error:#}"), after: None }
+            }
             Err(_) => Outcome::unavailable(format!("no answer within {:?}", self.endpoint.timeout)),
         };
         if let (Some(work), Some(why)) = (&mut work, outcome.trouble()) {
@@ -139,15 +183,31 @@ impl Client {
     }
 
     async fn judge(&self, response: Response<Incoming>, newer: Option<&NewerForm>) -> Outcome {
-        match self.endpoint.dialect {
-            Dialect::Push => {}
-            #[cfg(feature = "otelcol")]
-            dialect => return super::otlp::judge(dialect, response, self.endpoint.timeout).await,
+        #[cfg(feature = "otelcol")]
+        if self.endpoint.dialect == Dialect::OtlpGrpc {
+            return super::otlp::judge_grpc(response, self.endpoint.timeout).await;
         }
-        let status = response.status();
-        let after = retry_after(response.headers(), SystemTime::now());
-        let written = newer.and_then(|newer| written(response.headers(), newer));
-        let text = beginning(response.into_body(), ANSWER_BYTES).await;
+        let is_redirected = is_redirected(&response);
+        let (head, body) = response.into_parts();
+        let (status, after) = (head.status, retry_after(&head.headers, SystemTime::now()));
+        let written = newer.and_then(|newer| written(&head.headers, newer));
+        let text = beginning(body, ANSWER_BYTES).await;
+        // A login page can also refuse the request, for example because it has no form.
+        let is_page = match is_redirected {
+            true => {
+                matches!(status.as_u16(), 200..=299 | 400 | 422)
+                    && (has_html(&head.headers) || is_html(&text))
+            }
+            false => status.is_success() && is_html(&text),
+        };
+        if is_page {
+            let why = format!("status {status} with a web page, such as one to log in: {}", shown(&text));
+            return Outcome::Later { obstacle: Obstacle::Credentials, why, after };
+        }
+        #[cfg(feature = "otelcol")]
+        if self.endpoint.dialect == Dialect::OtlpHttp && status.is_success() {
+            return super::otlp::taken(&text);
+        }
         if status.is_success() {
             return match (newer, written) {
                 // An endpoint of the older protocol finds nothing that it knows in the request, and
@@ -162,22 +222,32 @@ impl Client {
         if newer.is_some() && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             return Outcome::NotUnderstood { why };
         }
-        match Verdict::of(status, &String::from_utf8_lossy(&text)) {
-            Verdict::Keep(Obstacle::TooManyRequests)
-                if self.on_too_many_requests == OnTooManyRequests::Drop =>
-            {
-                Outcome::Never { why, reason: Rejection::TooManyRequests, written }
-            }
-            Verdict::Keep(obstacle) => Outcome::Later { obstacle, why, after },
-            Verdict::Drop(reason) => Outcome::Never { why, reason, written },
+        let verdict = Verdict::of(status, &String::from_utf8_lossy(&text));
+        let is_limited = status == StatusCode::TOO_MANY_REQUESTS && matches!(verdict, Verdict::Keep(_));
+        if is_limited && self.on_too_many_requests == OnTooManyRequests::Drop {
+            return Outcome::Never { why, reason: Rejection::TooManyRequests, written };
         }
+        Outcome::of(verdict, why, after, written)
     }
+}
+
+fn has_html(headers: &http::HeaderMap) -> bool {
+    headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().to_ascii_lowercase().starts_with(b"text/html"))
+}
+
+/// Returns true if the body is a web page. The content type alone does not tell: web frameworks use HTML for any text.
+fn is_html(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body).to_ascii_lowercase();
+    let is_markup = text.trim_start_matches('\u{feff}').trim_start().starts_with('<');
+    is_markup && ["<html", "<!doctype html", "<form", "<script"].iter().any(|tag| text.contains(tag))
 }
 
 /// The beginning of a body. The body is read to its end so that the connection can be reused. If it
 /// is longer than the limit, breaks off or does not end, only the connection is lost: the status
 /// has already told the result.
-pub(super) async fn beginning(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
+async fn beginning(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
     let mut text = Vec::new();
     let reading = async {
         while text.len() <= bytes_max
@@ -212,11 +282,6 @@ pub(super) fn retry_after(headers: &http::HeaderMap, now: SystemTime) -> Option<
         Ok(seconds) => Some(Duration::from_secs(seconds)),
         Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok(),
     }
-}
-
-/// The text of an error with all its causes: hyper puts the important part into the source.
-fn describe(error: &anyhow::Error) -> String {
-    format!("{error:#}")
 }
 
 #[cfg(test)]

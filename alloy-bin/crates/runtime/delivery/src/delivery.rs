@@ -1,25 +1,26 @@
-//! Sends batches of records until the endpoint has taken or refused each record.
+//! Sends one request until the endpoint has taken or refused it, and counts the result.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answer::Obstacle;
-use super::apart::Apart;
 use super::backoff::Backoff;
-use super::client::{Client, Outcome};
+use super::client::{Client, Outcome, Rejected};
 use super::endpoint_log::{EndpointLog, now_ms};
+use super::file_order::FileOrder;
 use super::lane::{Lane, Pending};
 use super::metrics::add;
 use super::options::{Form, Options};
 use super::request::{self, Request};
+use super::successes::Subscription;
 use super::tenants::Tenants;
-use super::{Clearance, Piece, Rejection};
+use super::{Clear, Piece, Policy, Rejection};
 use alloy_formats::compress;
-use alloy_formats::telemetry::is_shared_lane;
 
 /// Number of consecutive failures after which a large request with the answer 429 is sent in
 /// halves: it may exceed the endpoint's burst limit, and no wait can change that.
@@ -34,93 +35,142 @@ const LARGE_ITEM_BYTES: usize = 1 << 20;
 const SMALL_BYTES: usize = 64 << 10;
 /// Requests up to this number of items fit into the burst limit of endpoints that count samples.
 const SMALL_ITEMS: u64 = 1000;
-/// Number of tries of a request that gets [`Obstacle::Unclear`] while the endpoint takes other
-/// requests. After them the request is split.
-const UNCLEAR_TRIES: u32 = 10;
-/// Number of tries of a part of such a request.
-const UNCLEAR_TRIES_OF_PART: u32 = 3;
+/// The number of failures from which those of a part of a request are logged. A search causes many that mean nothing.
+const QUIET_FAILURES: u32 = 16;
+/// The most requests of a log at the same time, for each lane that is configured. Tenants have their own lanes.
+const REQUESTS_PER_LANE: usize = 8;
 
-/// The state that all lanes of one endpoint share.
+/// The state that all lanes of one log share.
 pub(super) struct Delivery {
     pub(super) endpoint_log: Arc<EndpointLog>,
     pub(super) client: Arc<Client>,
     pub(super) options: Arc<Options>,
-    pub(super) tenants: Tenants,
+    pub(super) policy: Policy,
+    /// The records of shared files, if the log can have some.
+    pub(super) files: Option<FileOrder>,
     /// Cancelled when nothing more may be sent: tasks that wait for another try then end.
     pub(super) closing: CancellationToken,
+    tenants: Tenants,
+    requests: Semaphore,
 }
 
-/// The reason why a request was not delivered.
-enum Unsent {
+/// There is no time for another try. The records stay in the log.
+pub(super) struct Closing;
+
+/// The result of sending a request.
+pub(super) enum Sent {
+    /// The records are counted and acknowledged.
+    Done,
     /// The endpoint will never take the request.
     Refused(Refused),
-    /// There is no time for another try. The records of the request stay in the log.
-    Closing,
+    /// The request has reached the retry limit, and its data may be the reason.
+    Failing(Refused),
 }
 
-/// The reason why the endpoint will never take a request.
-struct Refused {
+/// The reason why the endpoint does not take a request.
+pub(super) struct Refused {
     why: String,
-    reason: Rejection,
+    pub(super) reason: Rejection,
     /// Number of items that the endpoint has written although it refused the request.
     written: u64,
 }
 
 impl Refused {
+    fn new(why: String, reason: Rejection) -> Self {
+        Refused { why, reason, written: 0 }
+    }
+
     /// True if parts of the request may be taken when they are sent alone. This is false if the
     /// endpoint has already written a part.
-    fn is_worth_another_try(&self) -> bool {
+    pub(super) fn is_worth_splitting(&self) -> bool {
         self.reason.is_about_content() && self.written == 0
     }
 }
 
 /// Tells whether a batch is a whole request or a part of a request that was refused.
 #[derive(Clone, Copy)]
-enum Extent<'a> {
+pub(super) enum Extent<'a> {
     /// The oldest records of this lane.
     Whole(&'a Lane),
     Part,
 }
 
+/// The failed tries of one request.
+pub(super) struct Tries {
+    backoff: Backoff,
+    began: Instant,
+    /// The wait before the next try.
+    wait: Duration,
+    repeat: Repeat,
+}
+
+/// The failures after which a request is repeated.
+#[derive(Clone, Copy, PartialEq)]
+enum Repeat {
+    UpToLimit,
+    /// Only those to which the retry limit does not apply.
+    InOutage,
+    Never,
+}
+
+impl Tries {
+    /// Counts the retry limit as reached, for data that has failed before.
+    pub(super) fn beyond_limit(self) -> Self {
+        Tries { repeat: Repeat::InOutage, ..self }
+    }
+
+    /// Allows only one try.
+    pub(super) fn once(self) -> Self {
+        Tries { repeat: Repeat::Never, ..self }
+    }
+
+    pub(super) fn failures(&self) -> u32 {
+        self.backoff.failures
+    }
+
+    /// Returns the wait before the next try, which the caller then has to observe.
+    pub(super) fn take_wait(&mut self) -> Duration {
+        std::mem::take(&mut self.wait)
+    }
+}
+
 impl Delivery {
-    /// Sends the records until the endpoint has taken or refused each. A request that is refused
-    /// for its content is split, so that a bad series costs only itself.
-    pub(super) async fn deliver(&self, mut batch: Vec<Pending>, lane: &Lane) {
-        let Err(Unsent::Refused(refused)) = self.send(&mut batch, Extent::Whole(lane)).await else { return };
-        if !refused.is_worth_another_try() {
-            return self.give_up(&batch, &refused);
+    pub(super) fn new(
+        endpoint_log: Arc<EndpointLog>,
+        client: Arc<Client>,
+        options: Arc<Options>,
+        policy: Policy,
+    ) -> Self {
+        Delivery {
+            files: options.clearance.clone().map(|clearance| FileOrder::new(clearance, endpoint_log.clone())),
+            requests: Semaphore::new(options.batching.lanes.max(1) * REQUESTS_PER_LANE),
+            endpoint_log,
+            client,
+            options,
+            policy,
+            closing: CancellationToken::new(),
+            tenants: Tenants::default(),
         }
-        let mut apart = Apart::new(&lane.patience);
-        let mut refused = Some((batch, 0, refused));
-        loop {
-            if let Some((part, kept, refused)) = refused.take() {
-                let is_free = match refused.reason {
-                    // Halves of a request that is too large are smaller, so splitting ends by itself.
-                    Rejection::TooLarge => is_large(&part, &self.options.batching.form),
-                    // Another member has sent some of these scrapes. The others must not be dropped with them.
-                    Rejection::OutOfOrder | Rejection::Duplicate => {
-                        part.len() > 1 && part.iter().any(|pending| is_shared_lane(pending.piece.lane))
-                    }
-                    _ => false,
-                };
-                if let Err(part) = apart.refused(part, kept, is_free, &self.options.batching.form) {
-                    self.give_up(&part, &refused);
-                }
-            }
-            let Some((mut part, kept)) = apart.next() else { break };
-            match self.send(&mut part, Extent::Part).await {
-                Ok(()) => apart.taken(),
-                Err(Unsent::Refused(why)) if why.is_worth_another_try() => refused = Some((part, kept, why)),
-                Err(Unsent::Refused(why)) => self.give_up(&part, &why),
-                Err(Unsent::Closing) => return,
-            }
-        }
-        apart.end();
+    }
+
+    /// Begins the tries of a new request.
+    pub(super) fn tries(&self) -> Tries {
+        let backoff = Backoff::new(self.options.retry, self.policy);
+        Tries { backoff, began: Instant::now(), wait: Duration::ZERO, repeat: Repeat::UpToLimit }
+    }
+
+    /// Subscribes to the successful requests that begin from now on, and that go where this piece goes.
+    pub(super) fn successes(&self, piece: &Piece) -> Subscription {
+        self.client.successes.subscribe(piece.tenant.clone(), self.backend(piece.lane))
+    }
+
+    fn backend(&self, lane: u64) -> Option<http::Uri> {
+        self.options.endpoint.backends.as_ref()?.url(lane)
     }
 
     /// Counts the dropped items, and logs this only from time to time: an endpoint that refuses
     /// everything does so for hours.
-    fn give_up(&self, batch: &[Pending], refused: &Refused) {
+    pub(super) fn give_up(&self, batch: &[Pending], refused: &Refused) {
         let written = refused.written.min(items(batch));
         let items = items(batch) - written;
         let figures = self.endpoint_log.figures();
@@ -132,6 +182,7 @@ impl Delivery {
         if self.endpoint_log.rejection_said.is_due() {
             tracing::warn!(
                 endpoint = self.options.endpoint.name,
+                tenant = batch.first().and_then(|pending| pending.piece.tenant.as_deref()),
                 items,
                 reason = refused.reason.name(),
                 why = refused.why,
@@ -142,8 +193,31 @@ impl Delivery {
         self.all_done(batch);
     }
 
-    fn all_done(&self, batch: &[Pending]) {
-        batch.iter().for_each(|pending| done(pending, &self.endpoint_log, self.options.clearance.as_deref()));
+    pub(super) fn all_done(&self, batch: &[Pending]) {
+        batch.iter().for_each(|pending| self.done(pending));
+    }
+
+    /// Acknowledges the record, or a part of it: there is nothing more to do for it.
+    pub(super) fn done(&self, pending: &Pending) {
+        if let Some(position) = pending.position {
+            self.acknowledge(position, &pending.piece);
+        }
+    }
+
+    /// Acknowledges a whole record.
+    pub(super) fn acknowledge(&self, position: u64, piece: &Piece) {
+        match (&self.files, &piece.origin) {
+            (Some(files), Some(origin)) => files.acknowledge(position, origin),
+            _ => self.endpoint_log.acknowledge(position),
+        }
+    }
+
+    /// Decides whether this node may send the piece. `None`: the answer is not known yet.
+    pub(super) fn try_clear(&self, piece: &Piece) -> Option<Clear> {
+        match (&self.files, &piece.origin) {
+            (Some(files), Some(origin)) => files.clearance.try_clear(origin),
+            _ => Some(Clear::Send),
+        }
     }
 
     /// Removes the records that are too old to be sent.
@@ -156,74 +230,74 @@ impl Delivery {
             let is_fresh = pending.piece.items == 0 || pending.piece.newest_ms >= oldest_ms;
             if !is_fresh {
                 add(&self.endpoint_log.figures().expired_items, pending.piece.items.into());
-                done(pending, &self.endpoint_log, self.options.clearance.as_deref());
+                self.done(pending);
             }
             is_fresh
         });
     }
 
-    /// Removes the records of a whole request that this node may not send at this moment.
-    async fn clear(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
-        if let (Extent::Whole(lane), Some(clearance)) = (extent, self.options.clearance.as_deref()) {
-            let cleared = lane.clear(std::mem::take(batch), clearance, &self.endpoint_log);
-            *batch = self.closing.run_until_cancelled(cleared).await.ok_or(Unsent::Closing)?;
+    /// Waits until the next try, and removes the records that may not be sent at that moment: those that are too old, and
+    /// in a whole request those whose file has another owner.
+    async fn prepare(
+        &self,
+        batch: &mut Vec<Pending>,
+        extent: Extent<'_>,
+        tries: &mut Tries,
+    ) -> Result<(), Closing> {
+        let wait = tries.take_wait();
+        if !wait.is_zero() {
+            self.closing.run_until_cancelled(tokio::time::sleep(wait)).await.ok_or(Closing)?;
         }
+        if let (Extent::Whole(lane), Some(files)) = (extent, &self.files) {
+            let cleared = lane.clear(std::mem::take(batch), files, self);
+            *batch = self.closing.run_until_cancelled(cleared).await.ok_or(Closing)?;
+        }
+        self.expire(batch);
         Ok(())
     }
 
-    /// Sends the records as one request until it is taken or permanently refused. Records that
-    /// become too old in the meantime are removed, and so are those whose file gets another owner.
-    async fn send(&self, batch: &mut Vec<Pending>, extent: Extent<'_>) -> Result<(), Unsent> {
-        let (figures, options) = (self.endpoint_log.figures(), &*self.options);
-        let sent_items_before = figures.sent_items.load(Ordering::Relaxed);
-        let mut backoff = Backoff::new(options.retry);
+    /// Sends the records as one request until it is taken, is permanently refused, or has reached the retry limit.
+    pub(super) async fn send(
+        &self,
+        batch: &mut Vec<Pending>,
+        extent: Extent<'_>,
+        tries: &mut Tries,
+    ) -> Result<Sent, Closing> {
+        let (figures, form) = (self.endpoint_log.figures(), &self.options.batching.form);
         let mut ready: Option<(usize, Request)> = None;
         // True if the endpoint has refused this request in the newer form, and its answer did not
         // show that it knows the form.
         let mut suspects_newer = false;
         loop {
-            self.clear(batch, extent).await?;
-            self.expire(batch);
-            if batch.is_empty() {
-                return Ok(());
+            self.prepare(batch, extent, tries).await?;
+            if batch.iter().all(Pending::is_sent) {
+                self.all_done(batch);
+                return Ok(Sent::Done);
             }
             let request = match ready.take() {
                 Some((records, request)) if records == batch.len() => request,
-                _ => {
-                    let takes_newer = !suspects_newer && self.takes_newer();
-                    request::join(batch, takes_newer, figures, &options.batching.form).map_err(|error| {
+                _ => match request::join(batch, !suspects_newer && self.takes_newer(), figures, form) {
+                    Ok(request) => request,
+                    Err(error) => {
                         let why = format!("records cannot be joined: {error}");
-                        Unsent::Refused(Refused { why, reason: Rejection::Invalid, written: 0 })
-                    })?
-                }
+                        return Ok(Sent::Refused(Refused::new(why, Rejection::Invalid)));
+                    }
+                },
             };
-            let (tenant, lane) = (batch[0].piece.tenant.clone(), batch[0].piece.lane);
-            self.endpoint_log.noted().await;
-            let started = Instant::now();
-            let post =
-                self.client.post(request.body.clone(), request.newer.as_ref(), tenant.as_deref(), lane);
-            let outcome = post.await;
-            figures.request_seconds.observe(started.elapsed());
-            add(&figures.requests, 1);
-            match outcome {
+            match self.post(&request, batch).await? {
                 Outcome::Taken { written, rejected } => {
-                    if backoff.failures > 0 {
-                        tracing::info!(
-                            endpoint = options.endpoint.name,
-                            failures = backoff.failures,
-                            "endpoint takes data again"
-                        );
+                    if tries.failures() > 0 && tries.repeat == Repeat::UpToLimit {
+                        let (endpoint, failures) = (self.options.endpoint.name.as_str(), tries.failures());
+                        tracing::info!(endpoint, failures, "endpoint takes data again");
                     }
                     if suspects_newer {
                         self.refuses_newer("it has refused a request that it takes in the older form");
                     }
-                    self.client.standing.takes();
-                    self.tenants.takes(tenant.as_ref());
-                    self.taken(batch, written, rejected);
                     add(&figures.sent_bytes, request.body.len() as u64);
                     figures.request_bytes.observe(Duration::from_secs(request.body.len() as u64));
+                    self.taken(batch, written, rejected);
                     self.endpoint_log.note().await;
-                    return Ok(());
+                    return Ok(Sent::Done);
                 }
                 // Receivers of the older protocol may answer 400 to a request that they cannot
                 // read. Receivers of the newer protocol report how much they have written.
@@ -233,106 +307,151 @@ impl Delivery {
                     suspects_newer = true;
                 }
                 Outcome::Never { why, reason, written } => {
-                    let written = written.unwrap_or(0);
-                    return Err(Unsent::Refused(Refused { why, reason, written }));
+                    return Ok(Sent::Refused(Refused { why, reason, written: written.unwrap_or(0) }));
                 }
                 Outcome::NotUnderstood { why } => self.refuses_newer(&why),
                 Outcome::Later { obstacle, why, after } => {
-                    self.client.standing.refuses(obstacle, &why);
-                    add(&figures.retried_items, items(batch));
-                    let failures = backoff.failures + 1;
-                    if failures.is_power_of_two() {
-                        tracing::warn!(
-                            endpoint = options.endpoint.name,
-                            reason = obstacle.lasting(),
-                            why,
-                            failures,
-                            "endpoint does not take data; it stays in the log and is tried again"
-                        );
-                    }
-                    let takes_others = figures.sent_items.load(Ordering::Relaxed) > sent_items_before;
-                    if let Some(reason) = self.is_in_vain(batch, extent, obstacle, failures, takes_others) {
-                        return Err(Unsent::Refused(Refused { why, reason, written: 0 }));
-                    }
-                    if let Some(tenant) = tenant.filter(|_| obstacle.lasting().is_some())
-                        && self.refuses_tenant_alone(&tenant).await
-                    {
-                        return Err(Unsent::Refused(Refused { why, reason: Rejection::Tenant, written: 0 }));
+                    tries.wait = tries.backoff.next(after);
+                    // An endpoint that names a time for the next try finds nothing wrong with the data.
+                    let may_be_data = after.is_none() && self.policy.retry_limit.applies_to(obstacle);
+                    if let Some(sent) = self.failed(batch, obstacle, why, tries, may_be_data).await {
+                        return Ok(sent);
                     }
                     ready = Some((batch.len(), request));
-                    let wait = tokio::time::sleep(backoff.next(after));
-                    if self.closing.run_until_cancelled(wait).await.is_none() {
-                        return Err(Unsent::Closing);
-                    }
                 }
             }
         }
     }
 
-    /// True if the endpoint has refused this tenant for a long time, and takes data of other
-    /// tenants. An empty request for another tenant tests the latter.
-    async fn refuses_tenant_alone(&self, tenant: &Arc<str>) -> bool {
-        let now = Instant::now();
+    /// Sends the request of a batch once.
+    async fn post(&self, request: &Request, batch: &[Pending]) -> Result<Outcome, Closing> {
+        let piece = &batch[0].piece;
+        let _permit = self.closing.run_until_cancelled(self.requests.acquire()).await.ok_or(Closing)?;
+        self.endpoint_log.noted().await;
+        let (figures, began, backend) =
+            (self.endpoint_log.figures(), Instant::now(), self.backend(piece.lane));
+        let post = self.client.post(
+            request.body.clone(),
+            request.newer.as_ref(),
+            piece.tenant.as_deref(),
+            piece.lane,
+        );
+        let outcome = post.await;
+        figures.request_seconds.observe(began.elapsed());
+        add(&figures.requests, 1);
+        if let Outcome::Taken { rejected, .. } = &outcome {
+            self.client.standing.takes();
+            self.tenants.takes(&piece.tenant, began);
+            // A backend that finds no valid item in a request answers without its storage.
+            if rejected.is_none() || items(batch) > 1 {
+                self.client.successes.publish(piece.tenant.clone(), backend, began);
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Notes a failed try. Returns the result of the request if it is not repeated.
+    async fn failed(
+        &self,
+        batch: &[Pending],
+        obstacle: Obstacle,
+        why: String,
+        tries: &Tries,
+        may_be_data: bool,
+    ) -> Option<Sent> {
+        if tries.repeat == Repeat::Never {
+            return Some(Sent::Failing(Refused::new(why, Rejection::Other)));
+        }
+        self.client.standing.refuses(obstacle, &why);
+        add(&self.endpoint_log.figures().retried_items, items(batch));
+        let failures = tries.failures();
+        if failures.is_power_of_two() && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES) {
+            tracing::warn!(
+                endpoint = self.options.endpoint.name,
+                tenant = batch[0].piece.tenant.as_deref(),
+                reason = obstacle.lasting(),
+                why,
+                failures,
+                "endpoint does not take data; it stays in the log and is tried again"
+            );
+        }
+        if obstacle == Obstacle::TooManyRequests && self.exceeds_burst(batch, failures) {
+            return Some(Sent::Refused(Refused::new(why, Rejection::TooLarge)));
+        }
+        if self.refuses_tenant_alone(batch, obstacle).await {
+            return Some(Sent::Refused(Refused::new(why, Rejection::Tenant)));
+        }
+        let is_at_limit = tries.repeat == Repeat::InOutage
+            || self.policy.retry_limit.is_reached(failures, tries.began.elapsed());
+        (may_be_data && is_at_limit).then(|| Sent::Failing(Refused::new(why, Rejection::Other)))
+    }
+
+    /// True if the endpoint has refused the tenant of the batch for a long time, and takes data of other tenants. An empty
+    /// request for another tenant tests the latter. For the endpoint's own tenant, and if the obstacle may end by
+    /// itself, this is true only while the tenant's records are about to stop the others.
+    async fn refuses_tenant_alone(&self, batch: &[Pending], obstacle: Obstacle) -> bool {
+        let (tenant, now) = (&batch[0].piece.tenant, Instant::now());
         let since = self.tenants.refuses(tenant, now);
         if now.duration_since(since) < self.options.tenant_patience {
             return false;
         }
-        let other = self.tenants.last_taken();
+        let other = match self.tenants.last_taken() {
+            last if tenant.is_some() && obstacle.lasting().is_some() => last.and_then(|(other, _)| other),
+            Some((other, began)) if began > since && self.is_in_the_way(batch) => other,
+            _ => return false,
+        };
         let answer = self.client.post(compress(b"").into(), None, other.as_deref(), 0).await;
         matches!(answer, Outcome::Taken { .. } | Outcome::Never { .. })
     }
 
-    /// Returns a reason to stop repeating a request that was refused many times, if the request
-    /// itself is probably the problem and waiting will not help.
-    fn is_in_vain(
-        &self,
-        batch: &[Pending],
-        extent: Extent<'_>,
-        obstacle: Obstacle,
-        failures: u32,
-        takes_others: bool,
-    ) -> Option<Rejection> {
-        let form = &self.options.batching.form;
-        match obstacle {
-            Obstacle::TooManyRequests if items(batch) > 1 => {
-                (failures >= TRIES_OF_LARGE_REQUEST && is_large(batch, form)).then_some(Rejection::TooLarge)
-            }
-            Obstacle::TooManyRequests => {
-                let is_large = bytes(batch, form) > LARGE_ITEM_BYTES;
-                (failures >= TRIES_OF_LARGE_ITEM && is_large).then_some(Rejection::TooLarge)
-            }
-            Obstacle::Unclear => {
-                let tries = match extent {
-                    Extent::Whole(_) => UNCLEAR_TRIES,
-                    Extent::Part => UNCLEAR_TRIES_OF_PART,
-                };
-                (failures >= tries && takes_others).then_some(Rejection::Other)
-            }
-            _ => None,
+    /// True if later records will soon be refused or not be sent, because the log cannot free or acknowledge them.
+    fn is_in_the_way(&self, batch: &[Pending]) -> bool {
+        let (state, end) = (self.endpoint_log.state(), self.endpoint_log.written_end());
+        let behind =
+            batch.iter().find_map(|pending| pending.position).map_or(0, |first| end.saturating_sub(first));
+        behind > alloy_wal::Options::default().window / 2
+            || state.disk_bytes > state.limit_bytes / 4 * 3
+            || self.endpoint_log.refusal().borrow().is_some()
+    }
+
+    /// True if a request that got the answer 429 is probably larger than the endpoint's burst limit.
+    fn exceeds_burst(&self, batch: &[Pending], failures: u32) -> bool {
+        let bytes = bytes(batch, &self.options.batching.form);
+        match items(batch) {
+            0 | 1 => failures >= TRIES_OF_LARGE_ITEM && bytes > LARGE_ITEM_BYTES,
+            items => failures >= TRIES_OF_LARGE_REQUEST && (items > SMALL_ITEMS || bytes > SMALL_BYTES),
         }
     }
 
-    /// Counts and acknowledges the records that the endpoint has taken. `rejected` is the number of
-    /// items that it will never take, with its reason.
-    fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<(u64, String)>) {
+    /// Counts and acknowledges the records of a request that the endpoint has stored, wholly or in part.
+    fn taken(&self, batch: &[Pending], written: Option<u64>, rejected: Option<Rejected>) {
         let (figures, items) = (self.endpoint_log.figures(), items(batch));
-        let partial = rejected.as_ref().map_or(0, |(count, _)| (*count).min(items));
-        let written = written.unwrap_or(items - partial).min(items);
-        let reason = if partial > 0 { Rejection::Partial } else { Rejection::Other };
-        if let Some((_, why)) = &rejected
+        let (refused, uncertain) = match (written, &rejected) {
+            (Some(written), _) => (items.saturating_sub(written), 0),
+            (None, Some(rejected)) => rejected.count.among(items),
+            (None, None) => (0, 0),
+        };
+        if let Some(Rejected { reason, why, .. }) = &rejected
             && self.endpoint_log.rejection_said.is_due()
         {
             tracing::warn!(
                 endpoint = self.options.endpoint.name,
-                items = partial,
+                tenant = batch[0].piece.tenant.as_deref(),
+                items = refused,
+                uncertain_items = uncertain,
+                reason = reason.name(),
                 why,
                 "the endpoint took a part of the data and refused the rest for good"
             );
         }
-        add(&figures.sent_items, written);
-        figures.rejected(items - written, reason);
+        if refused == items && rejected.is_some() {
+            add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
+        }
+        add(&self.client.uncertain_items, uncertain);
+        figures.rejected(refused, rejected.map_or(Rejection::Other, |rejected| rejected.reason));
+        add(&figures.sent_items, items - refused);
         let now_ms = now_ms() as i64;
-        for pending in batch {
+        for pending in batch.iter().filter(|pending| !pending.is_sent()) {
             figures.newest_sent_ms.fetch_max(pending.piece.newest_ms, Ordering::Relaxed);
             let late_ms = now_ms.saturating_sub(pending.piece.newest_ms);
             figures.latency_seconds.observe(Duration::from_millis(late_ms.try_into().unwrap_or_default()));
@@ -356,35 +475,10 @@ impl Delivery {
     }
 }
 
-/// Acknowledges the record, or a part of it: there is nothing more to do for it.
-pub(super) fn done(pending: &Pending, endpoint_log: &EndpointLog, clearance: Option<&dyn Clearance>) {
-    if let Some(position) = pending.position {
-        acknowledge(position, &pending.piece, endpoint_log, clearance);
-    }
-}
-
-/// Acknowledges a whole record.
-pub(super) fn acknowledge(
-    position: u64,
-    piece: &Piece,
-    endpoint_log: &EndpointLog,
-    clearance: Option<&dyn Clearance>,
-) {
-    endpoint_log.acknowledge(position);
-    if let (Some(clearance), Some(origin)) = (clearance, &piece.origin) {
-        clearance.delivered(origin);
-    }
-}
-
-fn items(batch: &[Pending]) -> u64 {
+pub(super) fn items(batch: &[Pending]) -> u64 {
     batch.iter().map(|pending| u64::from(pending.piece.items)).sum()
 }
 
 fn bytes(batch: &[Pending], form: &Form) -> usize {
     batch.iter().map(|pending| (form.weigh)(&pending.piece.body)).sum()
-}
-
-/// True if a smaller request may be taken where this one is refused.
-fn is_large(batch: &[Pending], form: &Form) -> bool {
-    items(batch) > SMALL_ITEMS || bytes(batch, form) > SMALL_BYTES
 }

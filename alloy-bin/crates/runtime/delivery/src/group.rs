@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::unowned::Unowned;
-use super::{EndpointBlock, Error, Options, Outbox, Piece, WhenFull};
+use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
 
@@ -46,18 +46,18 @@ impl<X> Group<X> {
         }
     }
 
-    /// Opens the logs of a component's `endpoint` blocks. `describe` returns the options of an endpoint
-    /// and the component's own data for it.
+    /// Opens the logs of a component's `endpoint` blocks. `describe` returns the options of an endpoint,
+    /// its policy, and the component's own data for it.
     pub fn open<E: AsRef<EndpointBlock>>(
         endpoints: &[E],
         context: &Context,
-        describe: impl Fn(&E) -> anyhow::Result<(Options, X)>,
+        describe: impl Fn(&E) -> anyhow::Result<(Options, Policy, X)>,
     ) -> anyhow::Result<Self> {
         let unowned = EndpointBlock::find_logs(&context.storage, endpoints.iter().map(E::as_ref))?;
         let mut members = Vec::new();
         for endpoint in endpoints {
-            let (options, own) = describe(endpoint)?;
-            members.push((Outbox::open(options)?, own));
+            let (options, policy, own) = describe(endpoint)?;
+            members.push((Outbox::open_with(options, policy)?, own));
         }
         Ok(Group::new(members, unowned).in_context(context))
     }

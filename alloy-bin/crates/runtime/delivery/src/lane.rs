@@ -2,17 +2,20 @@
 //! for each request.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use bytes::Bytes;
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use super::apart::Patience;
-use super::delivery::{Delivery, done};
-use super::endpoint_log::EndpointLog;
+use super::apart::Apart;
+use super::culprits::Culprits;
+use super::delivery::Delivery;
+use super::file_order::FileOrder;
 use super::options::Options;
-use super::{Clear, Clearance, Piece};
+use super::{Clear, Piece};
+use alloy_formats::Part;
 
 /// A record that is being sent, or a part of one.
 pub(super) struct Pending {
@@ -26,31 +29,85 @@ pub(super) struct Pending {
     pub(super) _room: Option<OwnedSemaphorePermit>,
 }
 
-/// The queue of one lane. The sender's memory limit bounds it; the queue itself has no limit.
+impl Pending {
+    /// Creates a part of this record, which is not acknowledged.
+    pub(super) fn part(&self, Part { body, items }: Part) -> Pending {
+        Pending {
+            position: None,
+            piece: Piece { body, items, ..self.piece.clone() },
+            since: self.since,
+            _room: None,
+        }
+    }
+
+    /// Replaces the content by the part of it that is still to be sent.
+    pub(super) fn set_content(&mut self, rest: Option<Part>) {
+        (self.piece.body, self.piece.items) = rest.map_or((Bytes::new(), 0), |rest| (rest.body, rest.items));
+    }
+
+    /// Returns true if all content was sent ahead, and the record only waits to be acknowledged.
+    pub(super) fn is_sent(&self) -> bool {
+        self.piece.body.is_empty()
+    }
+}
+
+/// The queue of one lane of one tenant. The sender's memory limit bounds it; the queue itself has no limit.
 #[derive(Default)]
 pub(super) struct Lane {
-    queue: Mutex<VecDeque<Pending>>,
+    queue: Mutex<Queue>,
     changed: Notify,
-    pub(super) patience: Patience,
+    culprits: Mutex<Culprits>,
+}
+
+#[derive(Default)]
+struct Queue {
+    records: VecDeque<Pending>,
+    /// True if the records must not wait for more, because there is no memory for these.
+    is_due: bool,
 }
 
 impl Lane {
     pub(super) fn push(&self, pending: Pending) {
-        self.queue.lock().expect("no code panics while holding it").push_back(pending);
+        self.queue().records.push_back(pending);
         self.changed.notify_one();
     }
 
-    /// Wakes the lane so that it checks the queue again: a caller waits for a flush, and no request
-    /// may wait to fill up.
-    pub(super) fn wake(&self) {
-        self.changed.notify_one();
+    /// Sends the queued records without waiting for a request to fill up.
+    pub(super) fn hurry(&self) {
+        let mut queue = self.queue();
+        if !queue.is_due && !queue.records.is_empty() {
+            queue.is_due = true;
+            self.changed.notify_one();
+        }
     }
 
-    /// Sends the records that arrive until `closing` is cancelled.
-    pub(super) async fn run(&self, delivery: &Delivery, hurrying: &AtomicUsize) {
-        let Delivery { options, closing, .. } = delivery;
-        while let Some(batch) = closing.run_until_cancelled(self.next_batch(options, hurrying)).await {
-            delivery.deliver(batch, self).await;
+    /// Removes all queued records. Only the lane's own task may call this.
+    pub(super) fn take_all(&self) -> Vec<Pending> {
+        std::mem::take(&mut self.queue().records).into()
+    }
+
+    /// Returns records to the front of the queue.
+    pub(super) fn put_back(&self, records: Vec<Pending>) {
+        let mut queue = self.queue();
+        records.into_iter().rev().for_each(|pending| queue.records.push_front(pending));
+    }
+
+    pub(super) fn culprits(&self) -> MutexGuard<'_, Culprits> {
+        self.culprits.lock().expect("no code panics while holding it")
+    }
+
+    /// Sends the records that arrive until `ended` is cancelled. `flushes` is the number of callers that wait until
+    /// everything is delivered.
+    pub(super) async fn run(
+        &self,
+        delivery: &Delivery,
+        mut flushes: watch::Receiver<usize>,
+        ended: CancellationToken,
+    ) {
+        while let Some(batch) =
+            ended.run_until_cancelled(self.next_batch(&delivery.options, &mut flushes)).await
+        {
+            Apart::deliver(delivery, self, batch).await;
         }
     }
 
@@ -60,65 +117,66 @@ impl Lane {
     pub(super) async fn clear(
         &self,
         batch: Vec<Pending>,
-        clearance: &dyn Clearance,
-        endpoint_log: &EndpointLog,
+        files: &FileOrder,
+        delivery: &Delivery,
     ) -> Vec<Pending> {
         // All questions are announced at once, so that the answers arrive together.
         let origins = batch.iter().filter_map(|pending| pending.piece.origin.as_ref());
-        origins.for_each(|origin| clearance.waits(origin));
+        origins.for_each(|origin| files.clearance.waits(origin));
         let mut rest = VecDeque::from(batch);
         let mut cleared = Vec::with_capacity(rest.len());
         while let Some(pending) = rest.front() {
             let clear = match &pending.piece.origin {
-                None => Some(Clear::Send),
-                Some(origin) if cleared.is_empty() => Some(clearance.clear(origin).await),
-                Some(origin) => clearance.try_clear(origin),
+                Some(origin) if cleared.is_empty() => Some(files.clear(origin).await),
+                _ => delivery.try_clear(&pending.piece),
             };
             let Some(clear) = clear else { break };
             let Some(pending) = rest.pop_front() else { break };
             match clear {
                 Clear::Send => cleared.push(pending),
-                Clear::Drop => done(&pending, endpoint_log, Some(clearance)),
+                Clear::Drop => delivery.done(&pending),
             }
         }
-        let mut queue = self.queue.lock().expect("no code panics while holding it");
-        rest.into_iter().rev().for_each(|pending| queue.push_front(pending));
+        self.put_back(rest.into());
         cleared
     }
 
     /// Waits until there is a full request, or until the oldest record has waited long enough.
-    async fn next_batch(&self, options: &Options, hurrying: &AtomicUsize) -> Vec<Pending> {
+    async fn next_batch(&self, options: &Options, flushes: &mut watch::Receiver<usize>) -> Vec<Pending> {
         loop {
-            let wait = match self.take(options, hurrying.load(Ordering::Relaxed) > 0) {
+            let hurry = *flushes.borrow_and_update() > 0;
+            match self.take(options, hurry) {
                 Taken::Batch(batch) => return batch,
-                Taken::Until(deadline) => deadline,
-            };
-            match wait {
-                Some(deadline) => {
-                    let _ = tokio::time::timeout_at(deadline, self.changed.notified()).await;
-                }
-                None => self.changed.notified().await,
+                Taken::Until(None) => self.changed.notified().await,
+                Taken::Until(Some(deadline)) => tokio::select! {
+                    () = self.changed.notified() => {}
+                    Ok(()) = flushes.changed() => {}
+                    () = tokio::time::sleep_until(deadline) => {}
+                },
             }
         }
     }
 
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().expect("no code panics while holding it")
+    }
+
     fn take(&self, options: &Options, hurry: bool) -> Taken {
         let batching = &options.batching;
-        let mut queue = self.queue.lock().expect("no code panics while holding it");
+        let Queue { records: queue, is_due } = &mut *self.queue();
         let Some(oldest) = queue.front() else { return Taken::Until(None) };
         let deadline = oldest.since + batching.deadline;
         let (mut count, mut items, mut bytes) = (0, 0, 0);
         for pending in queue.iter() {
             items += pending.piece.items as usize;
             bytes += (batching.form.weigh)(&pending.piece.body);
-            let is_anothers = pending.piece.tenant != oldest.piece.tenant;
-            if count > 0 && (is_anothers || items > batching.max_items || bytes > batching.max_bytes) {
+            if count > 0 && (items > batching.max_items || bytes > batching.max_bytes) {
                 return Taken::Batch(queue.drain(..count).collect());
             }
             count += 1;
         }
         let full = items >= batching.max_items || bytes >= batching.max_bytes;
-        if full || hurry || Instant::now() >= deadline {
+        if std::mem::take(is_due) || full || hurry || Instant::now() >= deadline {
             // This also gives the queue's memory away: after a burst of small records it would be large for ever.
             return Taken::Batch(std::mem::take(&mut *queue).into());
         }

@@ -7,19 +7,23 @@
 //! | `copies.rs` | finds the copy of a damaged base |
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
-//! | `sender.rs` | reads the log, fills the lanes, acknowledges records |
+//! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
+//! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
 //! | `logs.rs` | the logs of one endpoint: its own, and those that it has adopted from members that have left |
 //! | `order.rs` | the order of a lane's records across members and logs |
 //! | `leaving.rs`, `parcel.rs` | a leaving member hands its logs to members that stay; the format for that |
 //! | `lane.rs` | the queue of one request in flight |
-//! | `delivery.rs`, `backoff.rs` | sends a batch of records until each is taken or refused; the back-off |
+//! | `delivery.rs`, `backoff.rs` | sends a request until it is taken or refused; the back-off |
 //! | `request.rs` | joins records into the body of a request |
 //! | `clearance.rs` | the question whether this node has to send the lines of a shared file |
 //! | `owner_fence.rs` | the answer to that question, from the ownership module |
-//! | `apart.rs` | splits a request that is refused for its content: which parts are sent alone, and how many |
+//! | `file_order.rs` | reports the records of a shared file in their order |
+//! | `apart.rs` | halves a request that is refused or always fails, until only the bad items are left |
+//! | `by_series.rs`, `culprits.rs` | the same for remote write, by target and metric; the bad series that were found |
+//! | `witness.rs`, `successes.rs` | the proof that the endpoint takes other data while a request fails |
 //! | `client.rs` | one POST and the meaning of its answer |
 //! | `otlp.rs` | one POST for OTLP, which has its own status codes |
-//! | `answer.rs` | which answers drop data, and which keep it in the log |
+//! | `answer.rs`, `known_answers.rs` | which answers drop data, and which keep it; what each backend has stored |
 //! | `tenants.rs` | tenants whose data the endpoint refuses while it takes data of others |
 //! | `standing.rs` | whether an endpoint takes data, for health and metrics |
 //! | `rejection.rs` | the reasons why an endpoint refuses data permanently |
@@ -27,7 +31,7 @@
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
 //! | `budget.rs` | the disk space that all logs may use together |
-//! | `options.rs` | everything that a component configures |
+//! | `options.rs`, `policy.rs` | everything that a component configures |
 //! | `flush_limit.rs` | how long an outbox continues to send after it is told to stop |
 //! | `block.rs` | the `endpoint` and `wal` blocks of the configuration |
 //! | `metrics.rs` | the metrics of an endpoint |
@@ -48,15 +52,19 @@ mod backoff;
 mod bases;
 mod block;
 mod budget;
+mod by_series;
 mod clearance;
 mod client;
 mod copies;
+mod culprits;
 mod delivery;
 mod endpoint_log;
+mod file_order;
 mod flush_limit;
 mod group;
 mod journal;
 mod keeper;
+mod known_answers;
 mod lane;
 mod leaving;
 mod logs;
@@ -68,15 +76,20 @@ mod order;
 mod otlp;
 mod owner_fence;
 mod parcel;
+mod policy;
+mod reader;
 mod record;
 mod rejection;
 mod request;
 mod sender;
 mod sink;
 mod standing;
+mod successes;
 mod succession;
+mod tenant_lanes;
 mod tenants;
 mod unowned;
+mod witness;
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -102,6 +115,7 @@ pub use options::{
     Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options, Retry,
     Splice, WithPoints,
 };
+pub use policy::{Policy, RetryLimit};
 pub use record::{Piece, Series};
 pub use rejection::Rejection;
 pub use sink::{Sink, SinkArguments, SinkComponent};
@@ -162,13 +176,18 @@ impl Outbox {
     /// an earlier run of the agent left in the log are sent first, starting at the exact record
     /// where that run stopped.
     pub fn open(options: Options) -> anyhow::Result<Self> {
+        Outbox::open_with(options, Policy::default())
+    }
+
+    /// Does the same as [`Outbox::open`], with these rules for failed requests.
+    pub fn open_with(options: Options, policy: Policy) -> anyhow::Result<Self> {
         let options = Arc::new(options);
         let with_points = options.batching.form.with_points;
         let endpoint_log =
             EndpointLog::open(&options.directory, &options.endpoint.name, &options.log, with_points)?;
         let endpoint_log = Arc::new(endpoint_log);
         open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
-        let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options))?);
+        let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options, policy))?);
         Ok(Outbox { endpoint_log, sender: logs.own.clone(), logs, cluster: Arc::default() })
     }
 
@@ -383,7 +402,7 @@ impl Outbox {
     /// refuses everything.
     pub fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
         self.endpoint_log.collect(self.log(), page, labels);
-        self.sender.standing().collect(page, labels);
+        self.sender.collect(page, labels);
         self.logs.order.collect(&self.logs, page, labels);
     }
 

@@ -8,8 +8,8 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 
 use super::Rejection;
-use super::answer::{Obstacle, Verdict};
-use super::client::{Outcome, beginning, retry_after, shown};
+use super::answer::{Count, Obstacle, Verdict};
+use super::client::{Outcome, Rejected, retry_after, shown};
 use super::options::Dialect;
 use alloy_http::grpc::{self, Reply};
 use alloy_otlp_core::{PackedRequest, rejected_by_response, retry_delay};
@@ -33,96 +33,79 @@ pub(super) fn prepare(dialect: Dialect, request: &mut Request<Bytes>) {
     *request.body_mut() = packed.http;
 }
 
-/// Reads the answer. Over gRPC, the end of the answer tells the result, and it may take as long as
-/// the request.
-pub(super) async fn judge(dialect: Dialect, response: Response<Incoming>, patience: Duration) -> Outcome {
-    if dialect == Dialect::OtlpHttp {
-        let (head, body) = response.into_parts();
-        return judge_http(&head, &beginning(body, ANSWER_BYTES).await);
-    }
+/// Reads an answer of gRPC. Its end tells the result, and may take as long as the request.
+pub(super) async fn judge_grpc(response: Response<Incoming>, patience: Duration) -> Outcome {
     match tokio::time::timeout(patience, Reply::read(response, ANSWER_BYTES)).await {
-        Ok(Ok(reply)) => judge_grpc(&reply),
+        Ok(Ok(reply)) => judge_reply(&reply),
         Ok(Err(error)) => Outcome::unavailable(format!("the answer was broken off: {error}")),
         Err(_) => Outcome::unavailable(format!("the answer has not ended within {patience:?}")),
     }
 }
 
-fn taken(response: &[u8]) -> Outcome {
+/// Interprets the message of a successful answer.
+pub(super) fn taken(response: &[u8]) -> Outcome {
     let (rejected, why) = rejected_by_response(response);
     if rejected == 0 && !why.is_empty() {
         tracing::warn!(why, "the endpoint took everything and has a warning");
     }
-    Outcome::Taken { written: None, rejected: (rejected > 0).then_some((rejected, why)) }
+    let rejected = (rejected > 0).then_some(Rejected {
+        count: Count::Exactly(rejected),
+        reason: Rejection::Partial,
+        why,
+    });
+    Outcome::Taken { written: None, rejected }
 }
 
-fn judge_http(head: &http::response::Parts, body: &[u8]) -> Outcome {
-    if head.status.is_success() {
-        return taken(body);
-    }
-    let why = format!("status {}: {}", head.status, shown(body));
-    match Verdict::of(head.status, &String::from_utf8_lossy(body)) {
-        Verdict::Keep(obstacle) => {
-            // Receivers with a temporary failure answer 502, 503 or 504. A Collector also answers
-            // 500 if the next receiver refuses the data.
-            let is_unclear = head.status == StatusCode::INTERNAL_SERVER_ERROR;
-            let obstacle = if is_unclear { Obstacle::Unclear } else { obstacle };
-            Outcome::Later { obstacle, why, after: retry_after(&head.headers, std::time::SystemTime::now()) }
-        }
-        Verdict::Drop(reason) => Outcome::Never { why, reason, written: None },
-    }
-}
-
-fn judge_grpc(reply: &Reply) -> Outcome {
+fn judge_reply(reply: &Reply) -> Outcome {
     let Some(code) = reply.code() else {
-        let head = reply.head();
-        let body = reply.body();
+        let (head, body) = (reply.head(), reply.body());
         // An intermediary such as a proxy has answered. It has not looked at the data, only at its
         // size.
         let why = format!("status {} and none of gRPC: {}", head.status, shown(body));
-        return match Verdict::of(head.status, &String::from_utf8_lossy(body)) {
-            Verdict::Drop(Rejection::TooLarge) => {
-                Outcome::Never { why, reason: Rejection::TooLarge, written: None }
+        let verdict = match Verdict::of(head.status, &String::from_utf8_lossy(body)) {
+            verdict @ (Verdict::Split(Rejection::TooLarge) | Verdict::Keep(_))
+                if !head.status.is_success() =>
+            {
+                verdict
             }
-            Verdict::Keep(obstacle) if !head.status.is_success() => Outcome::Later {
-                obstacle,
-                why,
-                after: retry_after(&head.headers, std::time::SystemTime::now()),
-            },
-            _ => Outcome::Later { obstacle: Obstacle::Address, why, after: None },
+            _ => Verdict::Keep(Obstacle::Address),
         };
+        return Outcome::of(verdict, why, retry_after(&head.headers, std::time::SystemTime::now()), None);
     };
     let message = reply.description();
     let after = reply.details().and_then(|details| retry_delay(&details));
     let why = format!("gRPC status {code}: {}", shown(message.as_bytes()));
     match grpc_verdict(code, &message, after.is_some()) {
         None => taken(reply.message().unwrap_or_default()),
-        Some(Verdict::Keep(obstacle)) => Outcome::Later { obstacle, why, after },
-        Some(Verdict::Drop(reason)) => Outcome::Never { why, reason, written: None },
+        Some(verdict) => Outcome::of(verdict, why, after, None),
     }
 }
 
-/// Interprets a gRPC status code. `None`: the data was taken.
+/// Interprets a gRPC status code as the corresponding status of HTTP. `None`: the data was taken.
 fn grpc_verdict(code: u32, message: &str, has_delay: bool) -> Option<Verdict> {
     const TOO_LARGE: [&str; 4] = ["larger than", "too large", "too_large", "exceeds maximum"];
     let message = message.to_ascii_lowercase();
-    Some(match code {
+    let status = match code {
         0 => return None,
-        // INVALID_ARGUMENT, ALREADY_EXISTS, FAILED_PRECONDITION.
-        3 | 6 | 9 => Verdict::Drop(Rejection::Invalid),
+        // INVALID_ARGUMENT, FAILED_PRECONDITION.
+        3 | 9 => StatusCode::BAD_REQUEST,
+        // ALREADY_EXISTS.
+        6 => StatusCode::CONFLICT,
         // RESOURCE_EXHAUSTED: a quota, or the size of the message.
         8 if !has_delay && TOO_LARGE.iter().any(|words| message.contains(words)) => {
-            Verdict::Drop(Rejection::TooLarge)
+            StatusCode::PAYLOAD_TOO_LARGE
         }
-        8 => Verdict::Keep(Obstacle::TooManyRequests),
+        8 => StatusCode::TOO_MANY_REQUESTS,
         // PERMISSION_DENIED, UNAUTHENTICATED.
-        7 | 16 => Verdict::Keep(Obstacle::Credentials),
+        7 | 16 => StatusCode::UNAUTHORIZED,
         // NOT_FOUND, UNIMPLEMENTED.
-        5 | 12 => Verdict::Keep(Obstacle::Address),
+        5 | 12 => StatusCode::NOT_FOUND,
         // CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE, DATA_LOSS.
-        1 | 4 | 10 | 11 | 14 | 15 => Verdict::Keep(Obstacle::Unavailable),
+        1 | 4 | 10 | 11 | 14 | 15 => StatusCode::SERVICE_UNAVAILABLE,
         // UNKNOWN, INTERNAL.
-        _ => Verdict::Keep(Obstacle::Unclear),
-    })
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Some(Verdict::of(status, &message))
 }
 
 #[cfg(test)]
@@ -137,7 +120,7 @@ mod tests {
             }
         };
         check(&[0], None);
-        check(&[3, 6, 9], Some(Verdict::Drop(Rejection::Invalid)));
+        check(&[3, 6, 9], Some(Verdict::Split(Rejection::Invalid)));
         check(&[7, 16], Some(Verdict::Keep(Obstacle::Credentials)));
         check(&[5, 12], Some(Verdict::Keep(Obstacle::Address)));
         check(&[8], Some(Verdict::Keep(Obstacle::TooManyRequests)));
@@ -148,7 +131,7 @@ mod tests {
     #[test]
     fn an_exhausted_quota_passes_and_a_message_that_is_too_large_does_not() {
         let too_large = "grpc: received message larger than max (5270056 vs. 4194304)";
-        assert_eq!(grpc_verdict(8, too_large, false), Some(Verdict::Drop(Rejection::TooLarge)));
+        assert_eq!(grpc_verdict(8, too_large, false), Some(Verdict::Split(Rejection::TooLarge)));
         let quota =
             "RATE_LIMITED: ingestion rate limit (local: 15000000 bytes) exceeded while adding 10 bytes";
         assert_eq!(grpc_verdict(8, quota, false), Some(Verdict::Keep(Obstacle::TooManyRequests)));

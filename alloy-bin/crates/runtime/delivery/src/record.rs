@@ -149,9 +149,19 @@ impl Piece {
     }
 }
 
-/// Returns the lane of a record without decoding the rest.
-pub(super) fn lane(record: &[u8]) -> Option<u64> {
-    record.get(8..)?.first_chunk().copied().map(u64::from_le_bytes)
+/// The records that are delivered in their order: those of one lane and one tenant.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Flow {
+    pub(super) lane: u64,
+    pub(super) tenant: Option<Arc<str>>,
+}
+
+/// Returns the flow of a record without decoding the rest.
+pub(super) fn flow(record: &[u8]) -> Option<Flow> {
+    let lane = record.get(8..)?.first_chunk().copied().map(u64::from_le_bytes)?;
+    let tenant =
+        std::str::from_utf8(record.get(HEADER_BYTES..HEADER_BYTES + usize::from(record[1]))?).ok()?;
+    Some(Flow { lane, tenant: (!tenant.is_empty()).then(|| tenant.into()) })
 }
 
 /// Returns the position of the base if the record at `position` is a copy.

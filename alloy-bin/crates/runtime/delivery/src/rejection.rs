@@ -1,7 +1,5 @@
 //! The reasons why an endpoint refuses data permanently, as far as its answer shows them.
 
-use http::StatusCode;
-
 /// The reason for a refusal. It is used for counters and for the decision about the next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
@@ -13,7 +11,7 @@ pub enum Rejection {
     /// The data is too large: status 413, or another answer with this meaning, such as for a line
     /// that is too long or for a request that Loki cannot pass on internally.
     TooLarge,
-    /// The stream would be new, and the endpoint already has as many streams as it allows.
+    /// The stream or series would be new, and the endpoint already has as many as it allows.
     StreamLimit,
     /// Status 429, if the configuration does not want the request to be repeated.
     TooManyRequests,
@@ -61,29 +59,18 @@ impl Rejection {
         }
     }
 
-    /// Finds the reason from the status and the beginning of the body. The texts are those of the
-    /// Prometheus storage (`out of order sample`, `out of bounds`, `too old sample`,
-    /// `duplicate sample for timestamp`), Mimir (`err-mimir-sample-out-of-order`,
-    /// `err-mimir-sample-timestamp-too-old`, `err-mimir-sample-duplicate-timestamp`) and Loki
-    /// (`entry too far behind`).
-    pub(super) fn of(status: StatusCode, text: &str) -> Self {
+    /// Finds the reason for refused content from an answer in lower case. The texts are those of Prometheus' storage,
+    /// Mimir and Loki.
+    pub(super) fn of_content(text: &str) -> Self {
         const LATE: [&str; 6] =
             ["out of order", "out-of-order", "out of bounds", "too old", "too-old", "too far behind"];
-        let text = text.to_ascii_lowercase();
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        match status.as_u16() {
-            500 if text.trim() == "too old sample" => Rejection::OutOfOrder,
-            500 if says(&[TOO_LARGE_INSIDE]) => Rejection::TooLarge,
-            400 if says(&["max entry size", "max-write-message-size", TOO_LARGE_INSIDE]) => {
-                Rejection::TooLarge
-            }
-            429 if is_stream_limit(&text) => Rejection::StreamLimit,
-            400 | 409 | 422 if says(&LATE) => Rejection::OutOfOrder,
-            400 | 409 | 422 if says(&["duplicate sample", "duplicate-timestamp"]) => Rejection::Duplicate,
-            400 | 409 | 422 => Rejection::Invalid,
-            413 => Rejection::TooLarge,
-            429 => Rejection::TooManyRequests,
-            _ => Rejection::Other,
+        if says(&LATE) {
+            Rejection::OutOfOrder
+        } else if says(&["duplicate sample", "duplicate-timestamp"]) {
+            Rejection::Duplicate
+        } else {
+            Rejection::Invalid
         }
     }
 
@@ -103,53 +90,9 @@ impl Rejection {
     }
 }
 
-/// The gRPC error for a message that is too large, between Loki's distributor and its ingester.
-const TOO_LARGE_INSIDE: &str = "received message larger than max";
-
-fn is_stream_limit(text: &str) -> bool {
-    text.to_ascii_lowercase().contains("active stream limit exceeded")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Both texts are answers of Loki 3.5.
-    const STREAM_LIMIT: &str =
-        "Maximum active stream limit exceeded when trying to create stream {a=\"5\"}, reduce the number of";
-    const TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = grpc: received message larger than max (5270056 vs. 4194304)\n";
-
-    #[test]
-    fn what_receivers_say_has_a_name() {
-        let check = |status: u16, text: &str, expected: Rejection| {
-            let status = StatusCode::from_u16(status).expect("a status");
-            assert_eq!(Rejection::of(status, text), expected, "{status} {text}");
-        };
-        check(400, "out of order sample", Rejection::OutOfOrder);
-        check(400, "out of bounds", Rejection::OutOfOrder);
-        check(400, "too old sample", Rejection::OutOfOrder);
-        check(500, "too old sample\n", Rejection::OutOfOrder);
-        check(400, "duplicate sample for timestamp", Rejection::Duplicate);
-        check(
-            400,
-            "failed pushing to ingester: the sample has been rejected because another sample with a more recent \
-             timestamp has already been ingested and out-of-order samples are not allowed (err-mimir-sample-out-of-order)",
-            Rejection::OutOfOrder,
-        );
-        check(422, "(err-mimir-sample-duplicate-timestamp)", Rejection::Duplicate);
-        check(400, "entry too far behind, entry timestamp is: 2026", Rejection::OutOfOrder);
-        check(400, "invalid label", Rejection::Invalid);
-        check(413, "", Rejection::TooLarge);
-        check(429, "out of order", Rejection::TooManyRequests);
-        check(429, STREAM_LIMIT, Rejection::StreamLimit);
-        check(500, TOO_LARGE, Rejection::TooLarge);
-        check(
-            400,
-            "2 errors like: Max entry size '262144' bytes exceeded for stream '{a=\"b\"}'",
-            Rejection::TooLarge,
-        );
-        check(404, "out of order", Rejection::Other);
-    }
 
     #[test]
     fn every_reason_has_its_own_name_and_number() {

@@ -23,6 +23,7 @@ pub(super) fn join(
     figures: &EndpointMetrics,
     form: &Form,
 ) -> Result<Request, SpliceError> {
+    let mut batch: Vec<&mut Pending> = batch.iter_mut().filter(|pending| !pending.is_sent()).collect();
     let has_newer = |newer: &NewerForm, pending: &Pending| (newer.is)(&pending.piece.body);
     let newer = form.newer.filter(|newer| takes_newer && batch.iter().all(|one| has_newer(newer, one)));
     if newer.is_none()

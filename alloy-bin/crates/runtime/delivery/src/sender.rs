@@ -1,40 +1,22 @@
-//! Reads the log from the first record that is not acknowledged, and fills the lanes.
+//! Sends the records of one log: the tasks that read it and that run its lanes.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use alloy_wal::{Item, Position, Record};
-use bytes::Bytes;
-use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
+use alloy_wal::Position;
+use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use super::client::{Client, TENANT};
-use super::delivery::{self, Delivery};
+use super::delivery::Delivery;
 use super::endpoint_log::EndpointLog;
-use super::lane::{Lane, Pending};
 use super::order::{Gate, Index};
+use super::reader::Reader;
 use super::standing::Standing;
-use super::tenants::Tenants;
-use super::{Clearance, Options, Piece, record};
-use alloy_formats::telemetry::lane_key;
-
-/// Maximum number of records that are being sent, over all lanes. The log's window is eight times
-/// as large.
-const IN_FLIGHT_MAX: usize = 8192;
-
-/// The wait for more records after the first one, if requests wait much longer than this to fill up. Each look into
-/// the log wakes a thread, which costs as much as reading a small record.
-const GATHERING: Duration = Duration::from_millis(100);
-/// A shorter wait while much is written, because the log keeps only some of the newest records in memory.
-const SHORT_GATHERING: Duration = Duration::from_millis(20);
-/// Number of bytes between two waits from which the next one is shorter.
-const MANY_BYTES: usize = 256 << 10;
-
-/// The interval at which held records are checked again.
-const HELD_INTERVAL: Duration = Duration::from_millis(25);
+use super::{Clearance, Options, Piece, Policy};
+use alloy_formats::telemetry::{Page, write_metrics};
 
 /// Reads one log, sends its records and acknowledges them.
 pub(super) struct Sender {
@@ -44,12 +26,11 @@ pub(super) struct Sender {
     pub(super) is_adopted: bool,
     pub(super) gate: Gate,
     pub(super) index: AsyncMutex<Index>,
-    delivery: Delivery,
-    lanes: Vec<Lane>,
+    pub(super) delivery: Delivery,
     /// The number of callers that wait until everything is delivered.
-    hurrying: AtomicUsize,
+    pub(super) flushes: watch::Sender<usize>,
     /// Notified when such a caller comes.
-    hurry: Notify,
+    pub(super) hurry: Notify,
     url: String,
 }
 
@@ -57,37 +38,32 @@ pub(super) struct Sender {
 pub(super) struct Sending {
     pub(super) log: Arc<Sender>,
     reading: JoinSet<()>,
-    lanes: JoinSet<()>,
+    /// The reader starts the task of a lane with its first record.
+    lanes: Arc<Mutex<JoinSet<()>>>,
 }
 
 impl Sender {
-    pub(super) fn new(endpoint_log: Arc<EndpointLog>, options: Arc<Options>) -> Self {
+    pub(super) fn new(endpoint_log: Arc<EndpointLog>, options: Arc<Options>, policy: Policy) -> Self {
         let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
-        Sender::with_client(endpoint_log, options, Arc::new(client))
+        Sender::of(Delivery::new(endpoint_log, Arc::new(client), options, policy))
     }
 
     /// Creates the sender of an adopted log, which uses the connections of this one.
     pub(super) fn adopted(&self, endpoint_log: EndpointLog, options: Options) -> Self {
-        let client = self.delivery.client.clone();
-        Sender { is_adopted: true, ..Sender::with_client(Arc::new(endpoint_log), Arc::new(options), client) }
+        let Delivery { client, policy, .. } = &self.delivery;
+        let delivery = Delivery::new(Arc::new(endpoint_log), client.clone(), Arc::new(options), *policy);
+        Sender { is_adopted: true, ..Sender::of(delivery) }
     }
 
-    fn with_client(endpoint_log: Arc<EndpointLog>, options: Arc<Options>, client: Arc<Client>) -> Self {
-        let delivery = Delivery {
-            endpoint_log: endpoint_log.clone(),
-            client,
-            options: options.clone(),
-            tenants: Tenants::default(),
-            closing: CancellationToken::new(),
-        };
+    fn of(delivery: Delivery) -> Self {
+        let (endpoint_log, options) = (delivery.endpoint_log.clone(), delivery.options.clone());
         Sender {
             endpoint_log,
             is_adopted: false,
             gate: Gate::default(),
             index: AsyncMutex::default(),
             delivery,
-            lanes: (0..options.batching.lanes.max(1)).map(|_| Lane::default()).collect(),
-            hurrying: AtomicUsize::new(0),
+            flushes: watch::Sender::new(0),
             hurry: Notify::new(),
             url: options.endpoint.url.to_string(),
             options,
@@ -120,32 +96,37 @@ impl Sender {
             && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
     }
 
+    /// Writes the metrics of the endpoint's answers.
+    pub(super) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
+        self.standing().collect(page, labels);
+        page.labelled(labels, |page| {
+            write_metrics! { page,
+                /// Items that count as sent, of requests that the endpoint stored in part without saying how much it refused.
+                counter("alloy_endpoint_uncertain_items_total") = self.delivery.client.uncertain_items,
+            }
+        });
+    }
+
     /// Starts to send.
     pub(super) fn start(self: &Arc<Self>) -> Sending {
-        let (mut reading, mut lanes) = (JoinSet::new(), JoinSet::new());
-        for index in 0..self.lanes.len() {
-            let log = self.clone();
-            lanes.spawn(async move { log.lanes[index].run(&log.delivery, &log.hurrying).await });
-        }
-        let log = self.clone();
-        reading.spawn(async move { Reader::new(&log).run().await });
+        let (mut reading, lanes) = (JoinSet::new(), Arc::default());
+        reading.spawn(Reader::new(self.clone(), Arc::clone(&lanes)).run());
         Sending { log: self.clone(), reading, lanes }
     }
 
     /// Sends without waiting for requests to fill up, until the records that are in the log now are
     /// delivered. Returns false if `patience` is over first.
     pub(super) async fn flush(&self, patience: Duration) -> bool {
-        self.hurrying.fetch_add(1, Ordering::Relaxed);
+        self.flushes.send_modify(|flushes| *flushes += 1);
         self.hurry.notify_one();
-        self.lanes.iter().for_each(Lane::wake);
         let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
-        self.hurrying.fetch_sub(1, Ordering::Relaxed);
+        self.flushes.send_modify(|flushes| *flushes -= 1);
         delivered.is_ok()
     }
 
     /// Acknowledges a record that another member sends.
     pub(super) fn finish(&self, position: Position, piece: &Piece) {
-        delivery::acknowledge(position, piece, &self.endpoint_log, self.clearance());
+        self.delivery.acknowledge(position, piece);
     }
 }
 
@@ -159,144 +140,12 @@ impl Sending {
     /// twice. Records that the lanes have not acknowledged are read again at the next start.
     pub(super) async fn finish(mut self, deadline: Instant) -> Arc<Sender> {
         self.close();
-        let answered = async { while self.lanes.join_next().await.is_some() {} };
-        let _ = tokio::time::timeout_at(deadline, answered).await;
         // The tasks must end here, since each of them holds the log.
-        self.lanes.shutdown().await;
         self.reading.shutdown().await;
+        let mut lanes = std::mem::take(&mut *self.lanes.lock().expect("no code panics while holding it"));
+        let answered = async { while lanes.join_next().await.is_some() {} };
+        let _ = tokio::time::timeout_at(deadline, answered).await;
+        lanes.shutdown().await;
         self.log
-    }
-}
-
-/// Reads the log into the lanes. Waits while too much data is being sent.
-struct Reader<'a> {
-    log: &'a Sender,
-    /// The bytes that may be in flight, and those of them that are free.
-    room_bytes: usize,
-    room: Arc<Semaphore>,
-    /// The last record that each lane has got.
-    last: Vec<Option<Position>>,
-    /// The bytes that were read since the last wait for more.
-    gathered: usize,
-}
-
-impl<'a> Reader<'a> {
-    fn new(log: &'a Sender) -> Self {
-        let room_bytes = log.options.batching.in_flight_bytes.clamp(IN_FLIGHT_MAX, u32::MAX as usize);
-        let room = Arc::new(Semaphore::new(room_bytes));
-        Reader { log, room_bytes, room, last: vec![None; log.lanes.len()], gathered: 0 }
-    }
-
-    /// Reads forever.
-    async fn run(mut self) {
-        let Sender { endpoint_log, gate, .. } = self.log;
-        while !gate.is_ready() {
-            tokio::time::sleep(HELD_INTERVAL).await;
-        }
-        let (mut next, mut checked): (Position, _) = (0, Instant::now());
-        loop {
-            if checked.elapsed() >= HELD_INTERVAL {
-                self.read_again(&gate.release()).await;
-                checked = Instant::now();
-            }
-            next = endpoint_log.next_to_send(next);
-            if !endpoint_log.is_in_window(next) {
-                tokio::time::sleep(HELD_INTERVAL).await;
-                continue;
-            }
-            let items = endpoint_log.read(next).await;
-            if items.is_empty() {
-                self.wait_for(next).await;
-            }
-            for item in items {
-                let end = item.next();
-                if !endpoint_log.is_in_window(end - 1) && endpoint_log.next_to_send(0) < next {
-                    tokio::time::sleep(HELD_INTERVAL).await;
-                    break;
-                }
-                match item {
-                    Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
-                    Item::Record(record) => {
-                        let lane = record::lane(&record.payload).unwrap_or_default();
-                        if gate.passes(lane, record.position, record.stamp_ms, self.last[self.index_of(lane)])
-                        {
-                            self.push(record).await;
-                        }
-                    }
-                    Item::Gap(gap) => endpoint_log.lost(gap),
-                }
-                next = end;
-            }
-        }
-    }
-
-    /// Waits until the log has a record at this position, or until held records have to be checked.
-    async fn wait_for(&mut self, position: Position) {
-        let written = self.log.endpoint_log.written_behind(position);
-        // Errors mean that the time is over.
-        if self.log.gate.is_holding() {
-            let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
-            return;
-        }
-        written.await;
-        let gathering =
-            if std::mem::take(&mut self.gathered) < MANY_BYTES { GATHERING } else { SHORT_GATHERING };
-        let gathering = gathering.min(self.log.options.batching.deadline / 10);
-        if gathering >= SHORT_GATHERING {
-            let _ = tokio::time::timeout(gathering, self.log.hurry.notified()).await;
-        }
-    }
-
-    /// Reads the records that were held. The positions are sorted.
-    async fn read_again(&mut self, mut positions: &[Position]) {
-        let endpoint_log = &self.log.endpoint_log;
-        while let Some(first) = positions.first() {
-            for item in endpoint_log.read(*first).await {
-                let wanted =
-                    positions.split_off(..positions.partition_point(|position| *position < item.next()));
-                match (item, wanted) {
-                    // A limit may have dropped them in the meantime.
-                    (_, Some(wanted))
-                        if wanted.iter().all(|position| endpoint_log.is_delivered(*position)) => {}
-                    (Item::Record(record), _) => self.push(record).await,
-                    (Item::Gap(gap), _) => endpoint_log.lost(gap),
-                }
-            }
-        }
-    }
-
-    /// Puts a record into its lane.
-    async fn push(&mut self, record: Record) {
-        let Sender { endpoint_log, options, lanes, .. } = self.log;
-        let position = record.position;
-        let Some(mut piece) = endpoint_log.piece(&record).await else { return };
-        drop(record);
-        self.gathered += piece.body.len();
-        if !piece.body.is_unique() {
-            // The body is a part of a larger buffer, which it would keep until it is delivered. The records
-            // of a slow lane come from many such buffers.
-            piece.body = Bytes::copy_from_slice(&piece.body);
-        }
-        let size = (options.batching.form.weigh)(&piece.body)
-            .clamp(self.room_bytes / IN_FLIGHT_MAX, self.room_bytes);
-        let permits = u32::try_from(size).expect("the most fits");
-        let permit = self.room.clone().acquire_many_owned(permits).await.expect("never closed");
-        if let (Some(clearance), Some(origin)) = (&options.clearance, &piece.origin) {
-            clearance.waits(origin);
-        }
-        let index = self.index_of(piece.lane);
-        self.last[index] = Some(position);
-        lanes[index].push(Pending {
-            position: Some(position),
-            piece,
-            since: Instant::now(),
-            _room: Some(permit),
-        });
-    }
-
-    /// Returns the queue for the records of a lane. Records of release 0.1.0 have the same one as their successors,
-    /// whose lane is shared.
-    fn index_of(&self, lane: u64) -> usize {
-        (lane_key(lane) % self.last.len() as u64) as usize
     }
 }

@@ -13,47 +13,45 @@ const TAKEN_MAX: usize = 8;
 /// and their waiting time starts again.
 const REFUSED_MAX: usize = 10_000;
 
-/// The endpoint's last answers for each tenant. `None` is the endpoint's own tenant.
+/// The name of a tenant. `None` is the endpoint's own tenant.
+pub(super) type Tenant = Option<Arc<str>>;
+
+/// The endpoint's last answers for each tenant.
 #[derive(Debug, Default)]
 pub(super) struct Tenants(Mutex<Answers>);
 
 #[derive(Debug, Default)]
 struct Answers {
-    /// The tenants whose data was taken, the latest first.
-    taken: VecDeque<Option<Arc<str>>>,
+    /// The tenants whose data was taken, the latest first, each with the time at which that request began.
+    taken: VecDeque<(Tenant, Instant)>,
     /// The start of the current uninterrupted refusal of each refused tenant.
-    refused: BTreeMap<Arc<str>, Instant>,
+    refused: BTreeMap<Tenant, Instant>,
 }
 
 impl Tenants {
-    /// Notes that the endpoint has taken data of the tenant.
-    pub(super) fn takes(&self, tenant: Option<&Arc<str>>) {
+    /// Notes that the endpoint has taken a request of the tenant.
+    pub(super) fn takes(&self, tenant: &Tenant, began: Instant) {
         let mut answers = self.lock();
-        if answers.taken.front().map(Option::as_ref) == Some(tenant) {
-            return;
-        }
-        if let Some(tenant) = tenant {
-            answers.refused.remove(tenant);
-        }
-        answers.taken.retain(|known| known.as_ref() != tenant);
-        answers.taken.push_front(tenant.cloned());
+        answers.refused.remove(tenant);
+        answers.taken.retain(|(known, _)| known != tenant);
+        answers.taken.push_front((tenant.clone(), began));
         answers.taken.truncate(TAKEN_MAX);
     }
 
     /// Notes that the endpoint has refused data of the tenant. Returns the time since which it does
     /// so.
-    pub(super) fn refuses(&self, tenant: &Arc<str>, now: Instant) -> Instant {
+    pub(super) fn refuses(&self, tenant: &Tenant, now: Instant) -> Instant {
         let mut answers = self.lock();
-        answers.taken.retain(|known| known.as_ref() != Some(tenant));
+        answers.taken.retain(|(known, _)| known != tenant);
         if answers.refused.len() >= REFUSED_MAX && !answers.refused.contains_key(tenant) {
             answers.refused.clear();
         }
         *answers.refused.entry(tenant.clone()).or_insert(now)
     }
 
-    /// The tenant whose data was taken last, or the endpoint's own tenant if this is not known.
-    pub(super) fn last_taken(&self) -> Option<Arc<str>> {
-        self.lock().taken.front().cloned().flatten()
+    /// The tenant whose data was taken last and not refused since, with the time at which that request began.
+    pub(super) fn last_taken(&self) -> Option<(Tenant, Instant)> {
+        self.lock().taken.front().cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, Answers> {
@@ -70,15 +68,15 @@ mod tests {
     #[test]
     fn a_tenant_is_refused_from_the_first_refusal_until_its_data_is_taken() {
         let tenants = Tenants::default();
-        let (a, b): (Arc<str>, Arc<str>) = ("a".into(), "b".into());
+        let (a, b): (Tenant, Tenant) = (Some("a".into()), None);
         let (now, later) = (Instant::now(), Instant::now() + Duration::from_secs(60));
         assert_eq!(tenants.last_taken(), None);
-        tenants.takes(Some(&b));
-        tenants.takes(Some(&a));
-        assert_eq!(tenants.last_taken(), Some(a.clone()));
+        tenants.takes(&b, now);
+        tenants.takes(&a, now);
+        assert_eq!(tenants.last_taken(), Some((a.clone(), now)));
         assert_eq!((tenants.refuses(&a, now), tenants.refuses(&a, later)), (now, now));
-        assert_eq!(tenants.last_taken(), Some(b), "another one");
-        tenants.takes(Some(&a));
+        assert_eq!(tenants.last_taken(), Some((b, now)), "another one");
+        tenants.takes(&a, later);
         assert_eq!(tenants.refuses(&a, later), later);
     }
 }

@@ -2,10 +2,12 @@
 
 mod apart;
 mod backends;
+mod by_series;
 mod chaos;
 mod cleared;
 mod closed;
 mod cluster;
+mod failing;
 mod group;
 mod journal;
 mod killed;
@@ -13,7 +15,9 @@ mod newer;
 mod outage;
 mod rejected;
 mod series;
+mod store;
 mod succession;
+mod tenants;
 #[cfg(feature = "otelcol")]
 mod unclear;
 
@@ -42,19 +46,22 @@ struct World {
     folder: tempfile::TempDir,
     receiver: Receiver,
     options: Options,
+    policy: Policy,
 }
 
 impl World {
     /// Creates the endpoint and options with one lane. A request is full with ten records, and waits for them.
+    /// Retries have no limit, so that the endpoint gets only the requests that a test scripts.
     async fn new() -> World {
         let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());
         let options = options(folder.path(), &receiver);
-        World { folder, receiver, options }
+        World { folder, receiver, options, policy: Policy::default().with_limit(RetryLimit::Never) }
     }
 
     /// Opens the outbox. An earlier outbox may need a moment to release its log.
     async fn open(&self) -> Outbox {
-        eventually("the log is free", async || Outbox::open(self.options.clone()).ok()).await
+        eventually("the log is free", async || Outbox::open_with(self.options.clone(), self.policy).ok())
+            .await
     }
 
     async fn counts(&self, reached: impl FnMut(&Counts) -> bool) -> Counts {

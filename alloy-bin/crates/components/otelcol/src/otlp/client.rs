@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderName, Uri};
 
 use super::{DebugMetrics, Handler, Storage, sensitive};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Secret, Value};
-use alloy_delivery::{WalSettings, WhenFull};
+use alloy_delivery::{Policy, RetryLimit, WalSettings, WhenFull};
 use alloy_formats::telemetry::Signal;
 use alloy_http::{HttpClientOptions, TlsOptions, parse_url};
 use alloy_otlp_core::Packing;
@@ -60,6 +60,7 @@ pub(super) struct RetryBlock {
     is_enabled: bool,
     pub(super) initial: Duration,
     pub(super) max: Duration,
+    pub(super) policy: Policy,
 }
 
 impl Default for Queue {
@@ -113,29 +114,44 @@ impl Decode for Batch {
 
 impl Default for RetryBlock {
     fn default() -> Self {
-        RetryBlock { is_enabled: true, initial: Duration::from_secs(5), max: Duration::from_secs(30) }
+        let mut policy = Policy::default();
+        policy.backoff_factor = 1.5;
+        RetryBlock { is_enabled: true, initial: Duration::from_secs(5), max: Duration::from_secs(30), policy }
     }
 }
 
 impl Decode for RetryBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        let doubled = "waits double, and their upper half is random";
-        alloy_config::ignore_with_warning(
-            body,
-            &[("multiplier", doubled), ("randomization_factor", doubled)],
-        );
-        let kept =
-            "data is kept until the endpoint has it; max_keepalive_time in the block wal can limit that";
-        alloy_config::always(body, "max_elapsed_time", Duration::ZERO, kept);
         let default = RetryBlock::default();
         let retry = RetryBlock {
             is_enabled: body.optional("enabled", true),
             initial: body.optional("initial_interval", default.initial),
             max: body.optional("max_interval", default.max),
+            policy: read_policy(body, default.policy),
         };
         alloy_config::check_backoff(body, ("initial_interval", retry.initial), ("max_interval", retry.max));
         retry
     }
+}
+
+/// Reads the limit of retries and the growth of the waits.
+fn read_policy(body: &mut Body<'_>, default: Policy) -> Policy {
+    let mut policy = default.with_limit(match body.optional("max_elapsed_time", None) {
+        None => RetryLimit::Unset,
+        Some(Duration::ZERO) => RetryLimit::Never,
+        Some(limit) => RetryLimit::Elapsed(limit),
+    });
+    policy.backoff_factor = body.optional("multiplier", default.backoff_factor);
+    policy.backoff_jitter = body.optional("randomization_factor", default.backoff_jitter);
+    if !(1.0..).contains(&policy.backoff_factor) {
+        body.warn_at("multiplier", "multiplier must be at least 1; the waits do not grow");
+        policy.backoff_factor = 1.0;
+    }
+    if !(0.0..=1.0).contains(&policy.backoff_jitter) {
+        body.warn_at("randomization_factor", "randomization_factor must be from 0 to 1; the default is used");
+        policy.backoff_jitter = default.backoff_jitter;
+    }
+    policy
 }
 
 /// The arguments that the `client` blocks of both exporters share.
@@ -150,6 +166,30 @@ pub struct ClientBlock {
     auth: Option<Arc<Handler>>,
     compression: Method,
     proxy_url: Option<Secret>,
+    connections: Connections,
+}
+
+/// The use of connections, for which gRPC and HTTP have different arguments.
+#[derive(Debug, Clone, PartialEq, Default)]
+struct Connections {
+    round_robin: bool,
+    keeps_none: bool,
+    ping: Ping,
+}
+
+/// The silence after which a connection gets a ping, and the wait for its answer. Zero stands for the default.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+struct Ping(Duration, Duration);
+
+/// Decodes a `keepalive` block.
+impl Decode for Ping {
+    fn decode(body: &mut Body<'_>) -> Self {
+        alloy_config::always(body, "ping_without_stream", false, "only connections with a request get pings");
+        Ping(
+            body.optional("ping_wait", Duration::ZERO),
+            body.optional("ping_response_timeout", Duration::ZERO),
+        )
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -218,6 +258,7 @@ impl ClientBlock {
             auth: body.optional("auth", None),
             compression: body.optional("compression", Method::Gzip),
             proxy_url: None,
+            connections: Connections::default(),
         };
         if let Err(reason) = block.header_map() {
             body.error_at("headers", reason);
@@ -228,6 +269,33 @@ impl ClientBlock {
     /// Reads the argument `proxy_url`.
     pub fn with_proxy(mut self, body: &mut Body<'_>) -> Self {
         self.proxy_url = body.optional("proxy_url", None).filter(|url: &Secret| !url.is_empty());
+        self
+    }
+
+    /// Reads the arguments for the connections of an HTTP client.
+    pub(crate) fn with_http(mut self, body: &mut Body<'_>) -> Self {
+        self.connections.keeps_none = body.optional("disable_keep_alives", false);
+        let after = body.optional("http2_read_idle_timeout", Duration::ZERO);
+        self.connections.ping = Ping(after, body.optional("http2_ping_timeout", Duration::ZERO));
+        self
+    }
+
+    /// Reads the arguments for the connections of a gRPC client.
+    pub(crate) fn with_grpc(mut self, body: &mut Body<'_>) -> Self {
+        body.unsupported(&["authority"]);
+        alloy_config::ignore_with_warning(
+            body,
+            &[("wait_for_ready", "data that cannot be sent waits in the log")],
+        );
+        let balancer = body.optional("balancer_name", "round_robin".to_owned());
+        if !matches!(balancer.as_str(), "round_robin" | "pick_first" | "") {
+            body.warn_at(
+                "balancer_name",
+                "the balancers are \"round_robin\" and \"pick_first\"; the first is used",
+            );
+        }
+        self.connections.round_robin = balancer != "pick_first";
+        self.connections.ping = body.block("keepalive").unwrap_or_default();
         self
     }
 
@@ -258,7 +326,19 @@ impl ClientBlock {
     }
 
     pub(super) fn http(&self, is_grpc: bool) -> HttpClientOptions {
-        let http = HttpClientOptions::otel(self.tls.clone(), self.proxy_url.clone(), is_grpc);
+        let mut http = HttpClientOptions::otel(self.tls.clone(), self.proxy_url.clone(), is_grpc);
+        let Connections { round_robin, keeps_none, ping: Ping(after, timeout) } = self.connections;
+        if round_robin {
+            http = http.with_round_robin();
+        }
+        if keeps_none {
+            http = http.without_kept_connections();
+        }
+        if !after.is_zero() {
+            // Servers of gRPC close a connection that gets pings too often, so its clients wait for ten seconds at least.
+            let after = if is_grpc { after.max(Duration::from_secs(10)) } else { after };
+            http = http.with_ping(after, if timeout.is_zero() { Duration::from_secs(15) } else { timeout });
+        }
         match self.auth.as_ref().and_then(|auth| auth.credentials()) {
             Some(credentials) => http.with_credentials(credentials.clone()),
             None => http,
@@ -275,19 +355,6 @@ impl ClientBlock {
             Method::Snappy => Packing::Snappy,
         }
     }
-}
-
-/// Reads the arguments of a gRPC client that have no effect.
-pub(crate) fn read_grpc_client(body: &mut Body<'_>) {
-    body.unsupported(&["authority"]);
-    alloy_config::ignore_with_warning(
-        body,
-        &[
-            ("balancer_name", "each connection goes to an address that answers, and is kept"),
-            ("keepalive", "a request that gets no answer is sent again on another connection"),
-            ("wait_for_ready", "data that cannot be sent waits in the log"),
-        ],
-    );
 }
 
 /// Returns the URLs of the services for the three signals. A scheme in the endpoint has priority over

@@ -114,15 +114,18 @@ impl Exporter {
             let directory = storage.join("wal").join(signal.name());
             let log = common.wal.limits;
             Ok((
-                Outbox::open(Options {
-                    directory,
-                    endpoint,
-                    retry,
-                    batching,
-                    log,
-                    tenant_patience: Options::TENANT_PATIENCE,
-                    clearance: None,
-                })?,
+                Outbox::open_with(
+                    Options {
+                        directory,
+                        endpoint,
+                        retry,
+                        batching,
+                        log,
+                        tenant_patience: Options::TENANT_PATIENCE,
+                        clearance: None,
+                    },
+                    common.retry.policy,
+                )?,
                 signal,
             ))
         };

@@ -40,8 +40,8 @@ mod zipkin;
 
 pub use alloy_processors::{DebugMetrics, Output};
 pub use auth::{Handler, sensitive};
+pub(crate) use client::grpc_urls;
 pub use client::{ClientBlock, ClientTls, Common};
-pub(crate) use client::{grpc_urls, read_grpc_client};
 pub use exporter::{Balance, Destination, Exporter};
 pub use ingest::{Ingest, IngestMetrics, IngestMetrics as Figures};
 pub use listener::Port;

@@ -89,9 +89,6 @@ impl AsRef<EndpointBlock> for EndpointArguments {
 
 impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
-        let one = "each connection goes to an address that answers, and is kept; put a load balancer in front of \
-                   several receivers";
-        alloy_config::always(body, "round_robin_dns", false, one);
         let sends = Sends::default();
         let message = body.optional("protobuf_message", Message::First.name().to_owned());
         let message = Message::ALL.into_iter().find(|known| known.name() == message).unwrap_or_else(|| {
@@ -100,6 +97,9 @@ impl Decode for EndpointArguments {
             Message::First
         });
         let mut common = EndpointBlock::read(body, Duration::from_secs(30), false);
+        if body.optional("round_robin_dns", false) {
+            common.http = common.http.with_round_robin();
+        }
         if let Some(aws) = body.block::<AwsOptions>("sigv4") {
             if common.http.has_credentials() {
                 body.error("at most one of sigv4, basic_auth, authorization, oauth2, bearer_token & bearer_token_file must be configured");

@@ -188,9 +188,12 @@ fn a_batch_is_encoded_once_for_all_endpoints_that_want_the_same() {
 fn endpoints(url: &str, said: &str, storage: &Path) -> Arc<Endpoints> {
     let arguments = decode(&format!("endpoint {{\nurl = {url:?}\n{said}\n}}")).expect("it is right");
     let external = Labels::new([("z", "1")]);
-    let (options, state) =
+    let (options, policy, state) =
         arguments.endpoints[0].options(&arguments.wal, &external, storage, DEADLINE).unwrap();
-    let all = Group::new(vec![(Outbox::open(options).expect("the log can be opened"), state)], Vec::new());
+    let all = Group::new(
+        vec![(Outbox::open_with(options, policy).expect("the log can be opened"), state)],
+        Vec::new(),
+    );
     Arc::new(Endpoints {
         id: "test".into(),
         all,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use alloy_wal::Position;
 
+use crate::record::Flow;
 use alloy_ownership::{Backlog, Destination};
 
 /// The held records of one log.
@@ -16,13 +17,13 @@ struct State {
     other_logs: Option<Vec<Arc<Backlog>>>,
     destination: Option<Destination>,
     /// The window of the log limits the number of held records.
-    held: HashMap<u64, HeldLane>,
+    held: HashMap<Flow, HeldLane>,
 }
 
 struct HeldLane {
     /// The positions and stamps of the records, in their order. Never empty.
     records: VecDeque<(Position, u64)>,
-    /// When this record is delivered, all records of the lane before the held ones are delivered.
+    /// When this record is delivered, all records of the flow before the held ones are delivered.
     after: Option<Position>,
 }
 
@@ -54,19 +55,20 @@ impl Gate {
     }
 
     /// Returns true if the record may be sent, and holds it otherwise. `after` is the record that will be delivered
-    /// last of those that have passed and may have this lane.
+    /// last of those that have passed and may have this flow.
     pub(crate) fn passes(
         &self,
-        lane: u64,
+        flow: &Flow,
         position: Position,
         stamp_ms: u64,
         after: Option<Position>,
     ) -> bool {
         let mut state = self.lock();
-        if !state.held.contains_key(&lane) && state.may_send(lane, stamp_ms) {
+        if !state.held.contains_key(flow) && state.may_send(flow.lane, stamp_ms) {
             return true;
         }
-        let held = state.held.entry(lane).or_insert_with(|| HeldLane { records: VecDeque::new(), after });
+        let held =
+            state.held.entry(flow.clone()).or_insert_with(|| HeldLane { records: VecDeque::new(), after });
         held.records.push_back((position, stamp_ms));
         false
     }
@@ -76,9 +78,9 @@ impl Gate {
         let mut state = self.lock();
         let mut held = std::mem::take(&mut state.held);
         let mut released = Vec::new();
-        held.retain(|lane, held| {
+        held.retain(|flow, held| {
             while let Some((position, _)) =
-                held.records.pop_front_if(|(_, stamp)| state.may_send(*lane, *stamp))
+                held.records.pop_front_if(|(_, stamp)| state.may_send(flow.lane, *stamp))
             {
                 held.after = Some(position);
                 released.push(position);
@@ -90,11 +92,11 @@ impl Gate {
         released
     }
 
-    /// Returns the lanes whose oldest undelivered record is held, with its stamp.
-    pub(crate) fn oldest_held(&self, is_delivered: impl Fn(Position) -> bool) -> Vec<(u64, u64)> {
+    /// Returns the flows whose oldest undelivered record is held, with its stamp.
+    pub(crate) fn oldest_held(&self, is_delivered: impl Fn(Position) -> bool) -> Vec<(Flow, u64)> {
         let state = self.lock();
         let first = state.held.iter().filter(|(_, held)| held.after.is_none_or(&is_delivered));
-        first.filter_map(|(lane, held)| Some((*lane, held.records.front()?.1))).collect()
+        first.filter_map(|(flow, held)| Some((flow.clone(), held.records.front()?.1))).collect()
     }
 
     pub(crate) fn is_holding(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use alloy_wal::{Item, Position};
 
-use crate::record;
+use crate::record::{self, Flow};
 use crate::sender::Sender;
 use alloy_formats::telemetry::is_shared_lane;
 use alloy_ownership::Backlog;
@@ -20,10 +20,10 @@ const PAUSES_MAX: usize = 8;
 pub(crate) struct Index {
     /// The first position that is not read yet.
     next: Position,
-    lanes: HashMap<u64, LaneRecords>,
+    lanes: HashMap<Flow, LaneRecords>,
 }
 
-/// The undelivered records of one lane.
+/// The undelivered records of one lane and one tenant.
 struct LaneRecords {
     /// No undelivered record has an earlier stamp.
     oldest_ms: u64,
@@ -52,33 +52,33 @@ impl Index {
             for item in endpoint_log.read(self.next).await {
                 self.next = item.next();
                 if let Item::Record(record) = item
-                    && let Some(lane) = record::lane(&record.payload)
-                    && (log.is_adopted || is_shared_lane(lane))
+                    && let Some(flow) = record::flow(&record.payload)
+                    && (log.is_adopted || is_shared_lane(flow.lane))
                     && !endpoint_log.is_delivered(record.position)
                 {
-                    self.add(lane, record.position, record.stamp_ms);
+                    self.add(flow, record.position, record.stamp_ms);
                 }
             }
         }
         self.lanes
             .retain(|_, records| records.skip_delivered(|position| endpoint_log.is_delivered(position)));
-        for (lane, stamp_ms) in log.gate.oldest_held(|position| endpoint_log.is_delivered(position)) {
-            if let Some(records) = self.lanes.get_mut(&lane) {
+        for (flow, stamp_ms) in log.gate.oldest_held(|position| endpoint_log.is_delivered(position)) {
+            if let Some(records) = self.lanes.get_mut(&flow) {
                 records.oldest_ms = stamp_ms;
             }
         }
-        let lanes = self.lanes.iter().map(|(lane, records)| match is_shared_lane(*lane) {
+        let lanes = self.lanes.iter().map(|(Flow { lane, .. }, records)| match is_shared_lane(*lane) {
             true => (*lane, records.oldest_ms),
             false => (*lane, records.last_ms),
         });
         Backlog::new(lanes, endpoint_log.state().lag_records, 0)
     }
 
-    fn add(&mut self, lane: u64, position: Position, stamp_ms: u64) {
-        if let Some(records) = self.lanes.get_mut(&lane) {
+    fn add(&mut self, flow: Flow, position: Position, stamp_ms: u64) {
+        if let Some(records) = self.lanes.get_mut(&flow) {
             records.add(position, stamp_ms);
         } else if self.lanes.len() < LANES_MAX {
-            self.lanes.insert(lane, LaneRecords::new(position, stamp_ms));
+            self.lanes.insert(flow, LaneRecords::new(position, stamp_ms));
         }
     }
 }

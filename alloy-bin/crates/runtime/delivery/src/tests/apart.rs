@@ -47,31 +47,22 @@ async fn one_bad_series_of_thousands_is_the_only_one_that_is_lost() {
     bad_series_cost_themselves(1, &[0], 1).await;
 }
 
-/// Thirty bad series among thirty-two cost no more requests than one bad series among two thousand
-/// may, and the next such request costs less.
+/// After two batches without a good item, a record of that source costs one request, until one is taken.
 #[tokio::test]
 async fn where_all_is_refused_few_requests_are_spent() {
     let world = World::new().await;
     let outbox = world.open().await;
     let sending = send(&outbox);
-    let all = Vec::from_iter(0..2000);
-    let mut before = 0;
+    let all = Vec::from_iter(0..64);
     let mut spent = Vec::new();
-    for number in 0..10 {
-        outbox.accept(&[scrape(7, number, 2000, &all)]).await.unwrap();
+    for (number, bad) in (0..).zip([&all[..], &all, &all, &all, &[], &all[1..]]) {
+        let before = world.receiver.counts().requests;
+        outbox.accept(&[scrape(7, number, 64, bad)]).await.unwrap();
         bounded(outbox.flush(PATIENCE)).await;
-        let requests = world.receiver.counts().requests;
-        spent.push(requests - before);
-        before = requests;
+        spent.push(world.receiver.counts().requests - before);
     }
-    assert!(spent[0] <= 129, "{spent:?}");
-    assert_eq!(spent[9], 3, "{spent:?}");
-    assert_eq!(count(&outbox.figures().rejected_items), 20_000);
-    // As soon as splitting saves something, the full number of requests is allowed again.
-    outbox.accept(&[scrape(7, 10, 2000, &[0])]).await.unwrap();
-    outbox.accept(&[scrape(7, 11, 2000, &[0])]).await.unwrap();
-    bounded(outbox.flush(PATIENCE)).await;
-    assert_eq!(world.receiver.counts().samples, 1000 + 1999);
+    assert_eq!(spent, [127, 127, 1, 1, 1, 127]);
+    assert_eq!((world.receiver.counts().samples, count(&outbox.figures().rejected_items)), (65, 4 * 64 + 63));
     sending.stop().await;
 }
 
@@ -91,7 +82,7 @@ async fn the_scrapes_of_a_target_stay_in_order_around_a_bad_series() {
     let figures = outbox.figures();
     assert_eq!(count(&figures.sent_items) + count(&figures.rejected_items), 800);
     assert_eq!(counts.samples, count(&figures.sent_items));
-    assert!(counts.samples > 400, "{counts:?}");
+    assert_eq!(counts.samples, 760);
 }
 
 /// The record is acknowledged only after its last part: after a crash between the parts, all of it

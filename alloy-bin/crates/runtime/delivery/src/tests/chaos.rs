@@ -140,6 +140,7 @@ async fn chaos(seed: u64, life: AgentRun, protocol: Protocol) {
     println!("seed {seed:#x}");
     let chance = Chance::new(seed);
     let mut world = World::new().await;
+    world.policy = world.policy.with_series();
     let way = Way::to(world.receiver.address(), Chance::new(!seed)).await;
     world.options.endpoint.url = format!("http://{}/api/v1/write", way.address).parse().unwrap();
     world.options.endpoint.timeout = Duration::from_millis(300);

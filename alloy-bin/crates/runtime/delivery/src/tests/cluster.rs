@@ -234,3 +234,21 @@ async fn records_that_another_member_has_sent_cost_no_others() {
     assert_eq!(arrived(&world.receiver, shared_lane(299)), [1]);
     assert_eq!(count(&outbox.figures().rejected_items), 299);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_is_behind_stays_in_order_when_its_lane_moves() {
+    let mut world = World::new().await;
+    let store = store::Store::of(&mut world).await;
+    store.refuse(|sample| (sample.tenant == "limited" && sample.time == 0).then_some((429, "")));
+    let ([one, two], _sending) = pair(&world, LONG).await;
+    let limited = |time| Piece { tenant: Some("limited".into()), ..record("test", shared_lane(1), time) };
+    one.outbox.accept(&[limited(0)]).await.unwrap();
+    one.accept(shared_lane(1), 0..5).await;
+    store.has(5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    two.outbox.accept(&[limited(1)]).await.unwrap();
+    two.holds(1).await;
+    store.refuse(|_| None);
+    store.has(7).await;
+    store.assert_order();
+}

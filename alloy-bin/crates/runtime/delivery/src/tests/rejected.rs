@@ -47,13 +47,13 @@ async fn a_stream_too_many_does_not_stand_in_the_way() {
     let world = World::new().await;
     let limit =
         Answer::RefuseSaying(429, "Maximum active stream limit exceeded when trying to create stream");
-    // The refused requests have ten, five and two records, and then the one.
-    world.receiver.answer_next(vec![limit; 4]);
+    world.receiver.answer_next([limit]);
     let outbox = world.open().await;
     accept(&outbox, 0..20).await;
     let sending = send(&outbox);
-    world.counts(|counts| counts.samples == 19).await;
+    figure(&outbox, |figures| &figures.sent_items, 19).await;
     sending.stop().await;
+    assert_eq!(world.receiver.counts().requests, 2);
     assert_eq!((by_reason(&outbox, Rejection::StreamLimit), count(&outbox.figures().retried_items)), (1, 0));
 }
 
@@ -137,9 +137,9 @@ async fn the_reason_is_found_at_the_end_of_a_long_answer() {
     assert_eq!(by_reason(&outbox, Rejection::OutOfOrder), 1);
 }
 
-/// The data of other tenants must not wait forever for the refused tenant.
+/// The refused tenant must not fill the log.
 #[tokio::test]
-async fn a_tenant_that_is_refused_alone_does_not_hold_up_the_others() {
+async fn a_tenant_that_is_refused_alone_is_given_up() {
     let mut world = World::new().await;
     world.options.tenant_patience = Duration::ZERO;
     // The endpoint refuses all tenants, and then only this one.
@@ -151,12 +151,13 @@ async fn a_tenant_that_is_refused_alone_does_not_hold_up_the_others() {
     ]);
     let outbox = world.open().await;
     outbox.accept(&[Piece { tenant: Some("a".into()), ..record("test", 7, 0) }]).await.unwrap();
-    accept(&outbox, 1..3).await;
     let sending = send(&outbox);
+    bounded(outbox.flush(PATIENCE)).await;
+    assert_eq!((by_reason(&outbox, Rejection::Tenant), world.receiver.counts().requests), (1, 4));
+    accept(&outbox, 1..3).await;
     bounded(outbox.flush(PATIENCE)).await;
     sending.stop().await;
     assert_eq!(arrived(&world.receiver, 7), [1, 2]);
-    assert_eq!((by_reason(&outbox, Rejection::Tenant), world.receiver.counts().requests), (1, 5));
 }
 
 /// Data that is larger than half a segment goes into the log in parts: once the first part is

@@ -1,0 +1,100 @@
+//! Tests of the retry limit: an item that always fails is given up, and an outage drops nothing.
+
+use super::store::{Store, page};
+use super::*;
+
+/// One lane whose requests do not wait.
+async fn start(limit: RetryLimit) -> (World, Store, Outbox) {
+    let mut world = World::new().await;
+    world.policy = Policy::default().with_limit(limit);
+    world.options.batching.deadline = Duration::ZERO;
+    let store = Store::of(&mut world).await;
+    let outbox = world.open().await;
+    (world, store, outbox)
+}
+
+#[tokio::test]
+async fn bad_items_are_given_up_wherever_they_are() {
+    let limits =
+        [(RetryLimit::Unset, 500), (RetryLimit::Retries(2), 502), (RetryLimit::Elapsed(Duration::ZERO), 403)];
+    for (limit, status) in limits {
+        for bad in [0..1, 4..5, 9..10, 7..13] {
+            let (_world, store, outbox) = start(limit).await;
+            let is_bad = bad.clone();
+            store.refuse(move |sample| {
+                is_bad.contains(&(5 * sample.time + sample.index as i64)).then_some((status, ""))
+            });
+            let pieces: Vec<Piece> = (0..12).map(|time| page(7, time, &["a"], 5)).collect();
+            outbox.accept(&pieces).await.unwrap();
+            let sending = send(&outbox);
+            bounded(outbox.flush(PATIENCE)).await;
+            sending.stop().await;
+            let (figures, lost) = (outbox.figures(), (bad.end - bad.start) as u64);
+            let counts =
+                (store.stored().len() as u64, count(&figures.sent_items), count(&figures.rejected_items));
+            assert_eq!(counts, (60 - lost, 60 - lost, lost), "{limit:?} {bad:?}");
+            assert_eq!(outbox.log().lag_records, 0);
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_outage_drops_nothing_whatever_the_limit_says() {
+    for status in [500, 503, 401, 429] {
+        let (_world, store, outbox) = start(RetryLimit::Retries(1)).await;
+        // The endpoint answers an empty request with success.
+        store.refuse(move |_| Some((status, "")));
+        accept(&outbox, 0..25).await;
+        let sending = send(&outbox);
+        store.gets(30).await;
+        store.refuse(|_| None);
+        bounded(outbox.flush(PATIENCE)).await;
+        sending.stop().await;
+        assert_eq!((store.stored().len(), count(&outbox.figures().rejected_items)), (25, 0), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn an_item_stays_if_the_answer_is_not_about_it_or_there_is_no_limit() {
+    let shard = "at least 2 live replicas required";
+    let cases = [
+        (RetryLimit::Never, 500, ""),
+        (RetryLimit::Unset, 503, ""),
+        (RetryLimit::Retries(1), 429, ""),
+        (RetryLimit::Retries(1), 500, shard),
+    ];
+    for (limit, status, text) in cases {
+        let (_world, store, outbox) = start(limit).await;
+        store.refuse(move |sample| (sample.time == 0).then_some((status, text)));
+        accept(&outbox, 0..5).await;
+        let sending = send(&outbox);
+        store.gets(30).await;
+        assert_eq!(
+            (store.stored().len(), count(&outbox.figures().rejected_items)),
+            (0, 0),
+            "{limit:?} {status}"
+        );
+        sending.crash().await;
+    }
+}
+
+/// The item that was sent ahead is repeated after a crash, because its record was not acknowledged.
+#[tokio::test]
+async fn a_crash_after_an_item_was_sent_ahead_loses_nothing() {
+    let (world, store, outbox) = start(RetryLimit::Retries(1)).await;
+    let mut has_taken = false;
+    store.refuse(move |sample| match (has_taken, sample.time) {
+        (true, _) => Some((429, "")),
+        (false, 0) => Some((500, "")),
+        (false, _) => {
+            has_taken = true;
+            None
+        }
+    });
+    accept(&outbox, 0..3).await;
+    let sending = send(&outbox);
+    store.has(1).await;
+    sending.crash().await;
+    drop(outbox);
+    assert_eq!(world.open().await.log().lag_records, 3);
+}

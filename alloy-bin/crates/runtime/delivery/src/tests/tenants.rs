@@ -1,0 +1,131 @@
+//! Tests of several tenants in one log.
+
+use std::sync::Mutex;
+
+use async_trait::async_trait;
+
+use super::store::Store;
+use super::*;
+use alloy_formats::telemetry::Origin;
+
+async fn world() -> (World, Store) {
+    let mut world = World::new().await;
+    world.policy = world.policy.with_tenants();
+    let store = Store::of(&mut world).await;
+    (world, store)
+}
+
+fn of(tenant: &str, piece: Piece) -> Piece {
+    Piece { tenant: Some(tenant.into()), ..piece }
+}
+
+#[tokio::test]
+async fn tenants_that_take_turns_get_full_requests() {
+    let (world, store) = world().await;
+    let outbox = world.open().await;
+    let pieces: Vec<Piece> =
+        (0..200).map(|time| of(&format!("t{}", time % 10), record("test", 7, time))).collect();
+    outbox.accept(&pieces).await.unwrap();
+    let sending = send(&outbox);
+    store.has(200).await;
+    sending.stop().await;
+    assert_eq!(store.requests(), 20);
+    assert!(store.stored().iter().all(|sample| sample.tenant == format!("t{}", sample.time % 10)));
+    store.assert_order();
+}
+
+#[tokio::test]
+async fn tenants_whose_backlog_is_larger_than_the_memory_delay_no_other_and_lose_nothing() {
+    let (mut world, store) = world().await;
+    world.options.batching.in_flight_bytes = 16 << 10;
+    world.options.batching.deadline = Duration::from_millis(5);
+    store.refuse(|sample| match &*sample.tenant {
+        "limited" => Some((429, "")),
+        "broken" => Some((503, "")),
+        _ => None,
+    });
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    for tenants in [["limited", "broken"], ["quiet", "calm"]] {
+        let pieces = (0..300).flat_map(|time| tenants.map(|tenant| of(tenant, record("test", 7, time))));
+        outbox.accept(&pieces.collect::<Vec<_>>()).await.unwrap();
+    }
+    store.has(600).await;
+    store.refuse(|_| None);
+    bounded(outbox.flush(PATIENCE)).await;
+    sending.stop().await;
+    assert_eq!((store.stored().len(), count(&outbox.figures().rejected_items)), (1200, 0));
+    store.assert_order();
+}
+
+#[tokio::test]
+async fn a_limited_tenant_is_given_up_only_when_it_fills_the_log() {
+    let (mut world, store) = world().await;
+    world.options.tenant_patience = Duration::ZERO;
+    world.options.batching.deadline = Duration::ZERO;
+    (world.options.log.segment_bytes, world.options.log.max_bytes) = (64 << 10, Some(640 << 10));
+    store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
+    let outbox = world.open().await;
+    let sending = send(&outbox);
+    outbox.accept(&[of("limited", record("test", 7, 0))]).await.unwrap();
+    store.gets(2).await;
+    accept(&outbox, 0..1).await;
+    store.gets(10).await;
+    assert_eq!(count(&outbox.figures().rejected_items), 0);
+    let pieces: Vec<Piece> = (1..200).map(large_record).collect();
+    bounded(outbox.accept_all(&pieces, true)).await.unwrap();
+    store.has(1 + 2 * 199).await;
+    sending.stop().await;
+    assert_eq!(count(&outbox.figures().rejected_by_reason[Rejection::Tenant as usize]), 1);
+}
+
+/// Allows everything, and notes the batches that it takes as proof for all earlier ones.
+#[derive(Debug, Default)]
+struct Progress(Mutex<Vec<u64>>);
+
+#[async_trait]
+impl Clearance for Progress {
+    fn accepted(&self, _: &Origin) {}
+
+    fn withdrawn(&self, _: &Origin) {}
+
+    fn waits(&self, _: &Origin) {}
+
+    fn try_clear(&self, _: &Origin) -> Option<Clear> {
+        Some(Clear::Send)
+    }
+
+    async fn clear(&self, origin: &Origin) -> Clear {
+        self.delivered(origin);
+        Clear::Send
+    }
+
+    fn delivered(&self, origin: &Origin) {
+        let mut batches = self.0.lock().unwrap();
+        batches.push(origin.sequence);
+        batches.dedup();
+    }
+}
+
+/// The next owner of the file would otherwise skip the lines of the tenant that is behind.
+#[tokio::test]
+async fn the_progress_in_a_shared_file_does_not_pass_a_tenant_that_is_behind() {
+    let (mut world, store) = world().await;
+    let progress = Arc::new(Progress::default());
+    world.options.clearance = Some(progress.clone());
+    world.options.batching.deadline = Duration::ZERO;
+    store.refuse(|sample| (sample.tenant == "limited").then_some((429, "")));
+    let outbox = world.open().await;
+    for (sequence, tenant) in (0..).zip(["limited", "quiet", "quiet"]) {
+        let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
+        let origin = Some(Origin { component, key: 1, tenure: 1, sequence, base_ns: sequence as i64, batch });
+        outbox.accept(&[of(tenant, Piece { origin, ..record("test", 7, sequence as i64) })]).await.unwrap();
+    }
+    let sending = send(&outbox);
+    figure(&outbox, |figures| &figures.sent_items, 2).await;
+    assert!(progress.0.lock().unwrap().iter().all(|sequence| *sequence == 0), "{progress:?}");
+    store.refuse(|_| None);
+    bounded(outbox.flush(PATIENCE)).await;
+    sending.stop().await;
+    assert_eq!(*progress.0.lock().unwrap(), [0, 1, 2]);
+}
