@@ -93,11 +93,14 @@ impl Spec {
         let added = [("instance".to_owned(), address.to_owned()), ("job".to_owned(), job.clone())];
         let excluded: Vec<String> =
             excluded_labels.iter().cloned().chain(PACE_LABELS.map(str::to_owned)).collect();
+        // The lane stays as long as the key does, because the markers of renamed series must follow their samples.
+        let counts =
+            |name: &str| (name != "job" || own("job").is_some()) && !excluded.iter().any(|one| one == name);
         Ok(Spec {
             key: target.key_without(&excluded),
             name: name.into(),
             url: url.map_err(|reason: String| UrlError(reason.into())),
-            labels: TargetLabels::new(own_labels.chain(added)),
+            labels: TargetLabels::new(own_labels.chain(added)).with_lane_of(counts),
         })
     }
 }

@@ -6,7 +6,10 @@ use alloy_formats::telemetry::{Labels, SampleBatch};
 
 /// The labels that every sample of a target gets, sorted by name: its public labels, `instance` and `job`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TargetLabels(Labels);
+pub struct TargetLabels {
+    labels: Labels,
+    lane: u64,
+}
 
 impl TargetLabels {
     /// Sorts the pairs; if a name occurs several times, the first pair counts.
@@ -14,27 +17,32 @@ impl TargetLabels {
         let mut pairs: Vec<_> = pairs.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         pairs.sort_by(|a, b| a.0.cmp(&b.0));
         pairs.dedup_by(|later, first| later.0 == first.0);
-        TargetLabels(Labels::new(pairs))
+        TargetLabels { labels: Labels::new(pairs), lane: 0 }.with_lane_of(|_| true)
     }
 
     /// Returns the pairs, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter()
+        self.labels.iter()
     }
 
-    /// Returns the lane of the target's samples. Targets with the same labels write the same series, whatever their
-    /// addresses are. IMPORTANT: logs store the result, and members compare it.
-    pub(super) fn lane(&self) -> u64 {
+    /// Makes the lane depend only on the labels whose names count. IMPORTANT: logs store the lane, and members compare it.
+    pub(super) fn with_lane_of(self, counts: impl Fn(&str) -> bool) -> Self {
         let mut hasher = twox_hash::XxHash64::with_seed(0);
-        for text in self.iter().flat_map(|(name, value)| [name, value]) {
+        for text in self.iter().filter(|(name, _)| counts(name)).flat_map(|(name, value)| [name, value]) {
             hasher.write(text.as_bytes());
             hasher.write(&[0xff]);
         }
-        hasher.finish()
+        TargetLabels { lane: hasher.finish(), ..self }
+    }
+
+    /// Returns the lane of the target's samples. Targets with the same labels write the same series, whatever their
+    /// addresses are.
+    pub(super) fn lane(&self) -> u64 {
+        self.lane
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.get(name).is_some()
+        self.labels.get(name).is_some()
     }
 
     /// Adds a sample that the agent itself writes, such as `up`.

@@ -398,6 +398,24 @@ async fn a_thousand_targets_that_hang_cost_the_others_no_slot() {
     assert!(count(&hanging.failures) >= HANGING as u64 && count(&hanging.scrapes) == 0, "{hanging:?}");
 }
 
+#[test]
+fn the_lane_stays_while_the_series_or_the_key_do() {
+    let lane = |address: &str, label: (&str, &str), job: &str| {
+        let pairs = [("__address__", address), ("instance", "pod"), label];
+        let target =
+            alloy_component::Target(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        let common = Common { excluded_labels: vec!["zone".to_owned()], ..common(Vec::new(), job) };
+        Spec::new(&target, &common).unwrap().labels.lane()
+    };
+    let first = lane("a:1", ("zone", "x"), "j");
+    assert_eq!(
+        [lane("b:1", ("zone", "x"), "j"), lane("a:1", ("zone", "y"), "j"), lane("a:1", ("zone", "x"), "k")],
+        [first; 3]
+    );
+    assert_ne!(lane("a:1", ("job", "x"), "j"), lane("a:1", ("job", "y"), "j"));
+    assert_ne!(lane("a:1", ("pod", "x"), "j"), first);
+}
+
 #[tokio::test]
 async fn samples_that_nobody_takes_are_counted() {
     let world = World::new().await;
