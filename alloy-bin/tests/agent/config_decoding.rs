@@ -146,7 +146,30 @@ fn a_block_becomes_a_struct() {
 }
 
 #[test]
-fn what_is_null_or_left_out_has_its_default() {
+fn null_is_the_zero_value() {
+    let arguments: Arguments = decode(
+        "x {\n targets = [{a = null}, null]\n forward_to = null\n ratio = null\n size = null\n password = null\n \
+         action = null\n clustering { enabled = null }\n endpoint { url = null }\n}",
+    )
+    .expect("valid");
+    assert_eq!(arguments.targets[0]["a"], "");
+    assert!(
+        arguments.targets[1].is_empty() && arguments.forward_to.is_empty() && arguments.password.is_empty()
+    );
+    assert_eq!((arguments.ratio, arguments.size), (0.0, ByteSize(0)));
+    assert!(arguments.clustering.is_some_and(|clustering| !clustering.enabled));
+    assert_eq!(arguments.endpoints[0].url, "");
+    assert_eq!(arguments.action, Action::Keep, "a choice has no zero value");
+    // A mistake elsewhere causes no message about `null`.
+    check_errors(
+        "x {\n targets = null\n forward_to = []\n ratio = true\n}",
+        &["4:10: ratio: expected number, got bool"],
+    );
+    assert!(decode::<Arguments>("x {\n targets = []\n forward_to = [null]\n}").is_err());
+}
+
+#[test]
+fn what_is_left_out_or_null_and_must_not_be_zero_has_its_default() {
     let arguments: Arguments =
         decode("x {\n targets = []\n forward_to = []\n interval = null\n limit = null\n}").expect("valid");
     assert_eq!(arguments.interval, Duration::from_secs(60));

@@ -305,3 +305,35 @@ fn references_are_found_everywhere_with_their_spans() {
         .collect();
     assert_eq!(found, ["b.c", "d.e", "f", "g", "h", "j", "m.n"]);
 }
+
+/// Every function gives the same result for a missing key as for an empty text.
+#[test]
+fn null_is_the_zero_value_in_the_arguments_of_functions() {
+    for call in [
+        "convert.nonsensitive(X)",
+        "sys.env(X)",
+        "file.path_join(\"a\", X)",
+        "encoding.from_base64(X)",
+        "encoding.from_URLbase64(X)",
+        "encoding.to_base64(X)",
+        "encoding.to_URLbase64(X)",
+        "encoding.url_encode(X)",
+        "encoding.url_decode(X)",
+        "string.format(\"a%s\", X)",
+        "string.join([\"a\", X], X)",
+        "string.replace(\"ab\", \"a\", X)",
+        "string.split(X, \",\")",
+        "string.to_lower(X)",
+        "string.to_upper(X)",
+        "string.trim(X, X)",
+        "string.trim_prefix(X, X)",
+        "string.trim_space(X)",
+        "string.trim_suffix(X, X)",
+    ] {
+        let empty = result(&call.replace('X', "\"\""));
+        assert!(empty.starts_with(['"', '[']), "{call}: {empty}");
+        check(&call.replace('X', "obj[\"missing\"]"), &empty);
+    }
+    check("string.join(null, \",\")", "\"\"");
+    check("string.format(\"%d\", null)", "\"0\"");
+}

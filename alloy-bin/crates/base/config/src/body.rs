@@ -3,7 +3,7 @@
 
 use super::asked::{Asked, AskedBody, What};
 use super::eval::evaluate;
-use super::from_value::{ConversionError, FromValue};
+use super::from_value::{ConversionError, FromValue, zero};
 use super::inside_text::inside_text;
 use super::scope::Scope;
 use super::secret::Secret;
@@ -11,7 +11,7 @@ use super::shown::{Argument, Content};
 use super::suggest::did_you_mean;
 use super::value::Value;
 use crate::syntax::ast::{Attribute, Block, Expr, ExprKind, Ident, Statement};
-use crate::syntax::{Diagnostic, Diagnostics, Sources, Span};
+use crate::syntax::{Diagnostic, Diagnostics, Severity, Sources, Span};
 
 /// A struct that can be read from the body of a block.
 ///
@@ -37,25 +37,55 @@ pub fn decode_statements<T: Decode>(
     header: Span,
     scope: &Scope,
 ) -> Result<T, Diagnostics> {
-    let mut body = Body::new(statements, header, None, scope);
-    let decoded = T::decode(&mut body);
-    let diagnostics = body.finish();
+    let Reading { decoded, diagnostics, .. } = read(statements, header, scope);
     if diagnostics.has_errors() { Err(diagnostics) } else { Ok(decoded) }
 }
 
 /// Decodes a block and returns all errors and warnings.
 pub fn check_block<T: Decode>(block: &Block, scope: &Scope) -> Diagnostics {
-    let mut body = Body::new(&block.statements, block.header(), None, scope);
-    T::decode(&mut body);
-    body.finish()
+    read::<T>(&block.statements, block.header(), scope).diagnostics
 }
 
 /// Returns the arguments of a block in human-readable form: in the order in which they are read,
 /// with secrets hidden.
 pub fn shown_arguments<T: Decode>(block: &Block, scope: &Scope) -> Vec<Argument> {
-    let mut body = Body::new(&block.statements, block.header(), None, scope);
-    T::decode(&mut body);
-    body.arguments
+    read::<T>(&block.statements, block.header(), scope).arguments
+}
+
+/// The meaning of an attribute that is `null`.
+#[derive(Clone, Copy, PartialEq)]
+enum NullIs {
+    Zero,
+    NotSet,
+}
+
+/// The result of decoding a body.
+struct Reading<T> {
+    decoded: T,
+    diagnostics: Diagnostics,
+    arguments: Vec<Argument>,
+    /// True if an attribute got the zero value for `null`.
+    has_zeros: bool,
+}
+
+/// Decodes statements. As in Alloy, an attribute that is `null` has the zero value. If the struct refuses that, such as an
+/// interval of zero, Alloy fails; here the attributes that are `null` then count as not set.
+fn read<T: Decode>(statements: &[Statement], header: Span, scope: &Scope) -> Reading<T> {
+    let read_with = |null_is| {
+        let mut body = Body { null_is, ..Body::new(statements, header, None, scope) };
+        let decoded = T::decode(&mut body);
+        let (arguments, has_zeros) = (std::mem::take(&mut body.arguments), body.has_zeros);
+        Reading { decoded, diagnostics: body.finish(), arguments, has_zeros }
+    };
+    let errors = |reading: &Reading<T>| {
+        reading.diagnostics.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count()
+    };
+    let with_zeros = read_with(NullIs::Zero);
+    if !with_zeros.has_zeros || errors(&with_zeros) == 0 {
+        return with_zeros;
+    }
+    let with_defaults = read_with(NullIs::NotSet);
+    if errors(&with_defaults) <= errors(&with_zeros) { with_defaults } else { with_zeros }
 }
 
 /// Returns all arguments that the decoding of this type asks for, including nested blocks.
@@ -96,6 +126,9 @@ pub struct Body<'a> {
     survey: Option<Survey>,
     /// True if the content of the block does not matter, because the block itself is an error.
     is_skipped: bool,
+    null_is: NullIs,
+    /// True if an attribute of this block or a nested one got the zero value for `null`.
+    has_zeros: bool,
 }
 
 impl<'a> Body<'a> {
@@ -114,6 +147,8 @@ impl<'a> Body<'a> {
             is_doubtful: false,
             survey: None,
             is_skipped: false,
+            null_is: NullIs::Zero,
+            has_zeros: false,
         }
     }
 
@@ -255,6 +290,11 @@ impl<'a> Body<'a> {
         attributes(self.statements, name).next().is_some()
     }
 
+    /// Returns true if the body contains this block.
+    pub fn has_block(&self, name: &str) -> bool {
+        self.statements.iter().filter_map(Statement::as_block).any(|block| block.full_name() == name)
+    }
+
     /// Reports an error about the value of an attribute, or about the block if the attribute is not
     /// set. The message begins with the attribute's name, unless it contains it.
     pub fn error_at(&mut self, name: &str, message: impl Into<String>) {
@@ -336,7 +376,7 @@ impl<'a> Body<'a> {
         self.unknown.iter().any(|unknown| unknown == name)
     }
 
-    /// Returns the value of an attribute if it is set, is not null and fits.
+    /// Returns the value of an attribute if it is set and fits.
     fn attribute<T: FromValue>(&mut self, name: &str) -> Option<T> {
         self.known_attributes.push(name.to_owned());
         let mut found = attributes(self.statements, name);
@@ -357,7 +397,11 @@ impl<'a> Body<'a> {
                     self.arguments.push(Argument { name: name.to_owned(), label: None, content });
                     Some(converted)
                 }
-                Err(_) if value == Value::Null => None,
+                Err(_) if value == Value::Null => {
+                    let zero = zero().filter(|_| self.null_is == NullIs::Zero);
+                    self.has_zeros |= zero.is_some();
+                    zero
+                }
                 Err(error) if error.unknown => {
                     self.unknown.push(name.to_owned());
                     self.is_doubtful |=
@@ -386,11 +430,13 @@ impl<'a> Body<'a> {
 
     fn nested<T>(&mut self, block: &'a Block, decode: impl FnOnce(&mut Body<'a>) -> T) -> T {
         let mut body = Body::new(&block.statements, block.header(), block.label.as_ref(), self.scope);
+        body.null_is = self.null_is;
         let decoded = decode(&mut body);
         if let Some(label) = body.label.filter(|_| !body.label_is_known) {
             body.diagnostics.error(label.span, format!("block {:?} has no label", block.full_name()));
         }
         self.is_doubtful |= body.is_doubtful;
+        self.has_zeros |= body.has_zeros;
         self.arguments.push(Argument {
             name: block.full_name(),
             label: block.label.as_ref().map(|label| label.text.clone()),

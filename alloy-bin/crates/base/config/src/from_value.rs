@@ -1,5 +1,6 @@
 //! Converts values for fields. The implicit conversions of the language happen only here: numbers
-//! become strings and strings become numbers; strings become secrets, durations and sizes.
+//! become strings and strings become numbers; strings become secrets, durations and sizes; `null`
+//! becomes the zero value.
 
 use super::capsule::Shared;
 use super::object::Object;
@@ -14,7 +15,8 @@ use std::time::Duration;
 /// A type to which a value can be assigned.
 ///
 /// # Contract
-/// 1. `null` is an error unless it has a meaning for the type: an attribute that is `null` counts as not set.
+/// 1. `null` is an error unless it has a meaning for the type. Attributes, elements and the arguments of functions then
+///    get the type's zero value: the first of `""`, `0`, `false`, `[]` and `{}` that it accepts.
 /// 2. Only [`Secret`] and [`Value`] accept a secret. An error never contains its text.
 pub trait FromValue: Sized {
     /// True if the source of the value must not be shown.
@@ -28,6 +30,22 @@ pub trait FromValue: Sized {
     fn told(&self) -> Option<String> {
         None
     }
+}
+
+/// Converts a value as Alloy does on every assignment: `null` is the zero value of the type. It is an error only for
+/// types without one, such as receivers.
+pub(super) fn assign<T: FromValue>(value: &Value) -> Result<T, ConversionError> {
+    T::from_value(value).or_else(|error| match value {
+        Value::Null => zero().ok_or(error),
+        _ => Err(error),
+    })
+}
+
+/// Returns the zero value of a type, if it has one.
+pub(super) fn zero<T: FromValue>() -> Option<T> {
+    let no_fields: [(&str, Value); 0] = [];
+    let zeros = ["".into(), Number::Int(0).into(), false.into(), Value::array([]), Value::object(no_fields)];
+    zeros.iter().find_map(|zero| T::from_value(zero).ok())
 }
 
 /// The reason why a value does not fit.
@@ -239,7 +257,7 @@ impl<T: FromValue> FromValue for Vec<T> {
         let Value::Array(elements) = value else {
             return Err(ConversionError::expected("array", value));
         };
-        let convert = |(index, element)| T::from_value(element).map_err(|error| error.inside(index));
+        let convert = |(index, element)| assign(element).map_err(|error| error.inside(index));
         elements.iter().enumerate().map(convert).collect()
     }
 
@@ -260,7 +278,7 @@ impl<T: FromValue> FromValue for BTreeMap<String, T> {
             return Err(ConversionError::expected("object", value));
         };
         let convert = |(key, value): (&str, _)| {
-            T::from_value(value).map(|value| (key.to_owned(), value)).map_err(|error| error.inside(key))
+            assign(value).map(|value| (key.to_owned(), value)).map_err(|error| error.inside(key))
         };
         fields.iter().map(convert).collect()
     }

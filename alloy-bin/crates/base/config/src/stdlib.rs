@@ -2,7 +2,7 @@
 //! lists and text.
 
 use super::encoding;
-use super::from_value::FromValue;
+use super::from_value::{FromValue, assign};
 use super::object::Object;
 use super::scope::Scope;
 use super::value::{Function, FunctionError, Number, Value};
@@ -295,7 +295,7 @@ pub(super) fn text(value: &Value, index: usize) -> Result<String, FunctionError>
 
 /// Converts an argument to a type. The error message names the element that does not fit.
 pub(super) fn argument<T: FromValue>(value: &Value, index: usize) -> Result<T, FunctionError> {
-    T::from_value(value).map_err(|error| {
+    assign(value).map_err(|error| {
         let path: String = error.path.iter().map(|part| format!("[{part}]")).collect();
         let message = if path.is_empty() { error.message } else { format!("{path}: {}", error.message) };
         FunctionError { hint: error.hint, ..FunctionError::at(index, message) }

@@ -64,7 +64,9 @@ impl FromValue for SharedTarget {
     fn from_value(value: &Value) -> Result<Self, ConversionError> {
         match value {
             Value::Object(fields)
-                if fields.values().all(|value| matches!(value, Value::String(_) | Value::Number(_))) =>
+                if fields
+                    .values()
+                    .all(|value| matches!(value, Value::String(_) | Value::Number(_) | Value::Null)) =>
             {
                 Ok(SharedTarget(fields.clone()))
             }
