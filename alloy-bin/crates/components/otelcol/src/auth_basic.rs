@@ -14,6 +14,7 @@ pub struct Basic {
 impl Decode for Basic {
     fn decode(body: &mut Body<'_>) -> Self {
         body.block::<DebugMetrics>("debug_metrics");
+        let has_htpasswd = body.has("htpasswd") || body.has_block("htpasswd");
         body.unsupported(&["htpasswd"]);
         // As in Alloy, the block has priority over the older arguments beside it.
         let inner: Option<ClientAuth> = body.block("client_auth");
@@ -21,6 +22,9 @@ impl Decode for Basic {
         let password = body.optional("password", Secret::default());
         if let Some(ClientAuth(inner)) = inner {
             return inner;
+        }
+        if has_htpasswd {
+            return Basic { username, password };
         }
         if !body.has("username") || !body.has("password") {
             body.error("missing required block \"client_auth\" with \"username\" and \"password\"");

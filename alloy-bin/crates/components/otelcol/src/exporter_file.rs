@@ -24,7 +24,7 @@ pub struct Arguments {
     rotation: Option<Rotation>,
 }
 
-/// The argument `rotation`.
+/// The block `rotation`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Rotation {
     bytes_max: u64,
@@ -37,34 +37,39 @@ impl Decode for Arguments {
         let at_once = "a message is written before it is acknowledged";
         alloy_config::ignore_with_warning(body, &[("flush_interval", at_once)]);
         alloy_config::only(body, "format", "json".to_owned(), "only \"json\" is supported here");
-        alloy_config::refused(
-            body,
-            &[
-                ("compression", "compress rotated files with another program"),
-                ("group_by", "use a component for each file"),
-            ],
-        );
+        alloy_config::refused(body, &[("compression", "compress rotated files with another program")]);
+        body.unsupported(&["group_by", "encoding", "compression_params"]);
         let path: String = body.required("path");
-        let rotation: std::collections::BTreeMap<String, Value> =
-            body.optional("rotation", Default::default());
-        let mut number = |name: &str, default: u64| match rotation.get(name) {
-            None => default,
-            Some(value) => alloy_config::FromValue::from_value(value).unwrap_or_else(|_| {
-                body.error_at("rotation", format!("{name} must be a whole number"));
-                default
-            }),
-        };
-        let (megabytes, files) = (number("max_megabytes", 100), number("max_backups", 100));
+        let rotation = if body.has("rotation") { Rotation::of_object(body) } else { body.block("rotation") };
+        Arguments { path: path.into(), appends: body.optional("append", false), rotation }
+    }
+}
+
+impl Decode for Rotation {
+    fn decode(body: &mut Body<'_>) -> Self {
+        alloy_config::only(body, "max_days", 0_u64, "files are removed by their number: set max_backups");
+        alloy_config::ignore_with_warning(body, &[("localtime", "rotated files have numbers, not times")]);
+        let megabytes: u32 = body.optional("max_megabytes", 100);
+        let files: usize = body.optional("max_backups", 100);
+        // As in Alloy, zero stands for the default size, and for all files.
+        Rotation {
+            bytes_max: u64::from(if megabytes == 0 { 100 } else { megabytes }) << 20,
+            files_max: if files == 0 { usize::MAX } else { files },
+        }
+    }
+}
+
+impl Rotation {
+    /// Reads the form `rotation = { ... }`.
+    fn of_object(body: &mut Body<'_>) -> Option<Rotation> {
+        let fields: std::collections::BTreeMap<String, u64> = body.optional("rotation", Default::default());
         const NAMES: [&str; 2] = ["max_megabytes", "max_backups"];
-        if let Some(name) = rotation.keys().find(|name| !NAMES.contains(&name.as_str())) {
+        if let Some(name) = fields.keys().find(|name| !NAMES.contains(&name.as_str())) {
             body.error_at("rotation", format!("only the fields {NAMES:?} are supported here, got {name:?}"));
         }
-        Arguments {
-            path: path.into(),
-            appends: body.optional("append", false),
-            rotation: (!rotation.is_empty())
-                .then_some(Rotation { bytes_max: megabytes.max(1) << 20, files_max: files as usize }),
-        }
+        let [megabytes, files] = NAMES.map(|name| fields.get(name).copied().unwrap_or(100));
+        (!fields.is_empty())
+            .then_some(Rotation { bytes_max: megabytes.max(1) << 20, files_max: files as usize })
     }
 }
 
@@ -219,6 +224,16 @@ mod tests {
         assert_eq!(read("a.json"), "five\n", "nothing is removed before the component runs");
         again.begin().unwrap();
         assert_eq!(read("a.json"), "");
+    }
+
+    #[test]
+    fn the_rotation_is_a_block_or_an_object() {
+        let rotation = |text: &str| decode::<Arguments>(&format!("path = \"a\"\n{text}")).unwrap().rotation;
+        let small = Some(Rotation { bytes_max: 2 << 20, files_max: 100 });
+        assert_eq!(rotation("rotation { max_megabytes = 2 }"), small);
+        assert_eq!(rotation("rotation = { max_megabytes = 2 }"), small);
+        assert_eq!(rotation("rotation { max_backups = 0 }").unwrap().files_max, usize::MAX);
+        assert_eq!(rotation(""), None);
     }
 
     #[tokio::test]
