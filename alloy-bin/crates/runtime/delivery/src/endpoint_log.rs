@@ -460,7 +460,16 @@ fn open_log(
     let storage = FileStorage::open_with(directory, Access::Umask)?;
     let log = Arc::new(Log::open_on(Arc::new(storage), limits)?);
     let recovery = log.recovery();
-    tracing::info!(endpoint = name, ?recovery, "opened the log");
+    tracing::info!(
+        endpoint = name,
+        records = recovery.positions.end - recovery.positions.start,
+        segments = recovery.segments,
+        cut_records = recovery.cut_records,
+        damaged_records = recovery.damaged.iter().map(|range| range.end - range.start).sum::<u64>(),
+        unreadable_segments = recovery.unreadable_segments.len(),
+        cursors_lost = recovery.cursors_lost,
+        "opened the log"
+    );
     Ok(log)
 }
 
