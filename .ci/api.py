@@ -37,8 +37,8 @@ loki.write "a" {{ endpoint {{ url = "http://127.0.0.1:1/push"; basic_auth {{ use
 loki.source.api "taken" {{ http {{ listen_port = 3500 }}; forward_to = [loki.write.a.receiver] }}
 """
 # What never ends, or only after minutes, is not asked. 500 is what Alloy answers at /-/healthy, and the document says so.
-SETTINGS = ["--exclude-path", "/api/v0/events", "--exclude-path", "/-/support", "--max-examples", "50", "--continue-on-failure",
-            "--warnings", "off", "--no-color", "--request-timeout", "60"]
+SETTINGS = ["--exclude-path", "/api/v0/events", "--exclude-path", "/api/v0/web/graph", "--exclude-path", "/-/support", "--max-examples", "50",
+            "--continue-on-failure", "--warnings", "off", "--no-color", "--request-timeout", "60"]
 TOML = '[[operations]]\ninclude-path = "/-/healthy"\nchecks.not_a_server_error.enabled = false\n'
 
 

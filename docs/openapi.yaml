@@ -177,6 +177,41 @@ paths:
                       exports: { type: array, items: { $ref: "#/components/schemas/Argument" } }
         "400": { $ref: "#/components/responses/Text" }
         "404": { $ref: "#/components/responses/Text" }
+  /api/v0/web/modules/{id}/components:
+    get:
+      summary: Returns the components that are directly in a module. Also served below /api/v0/web/remotecfg.
+      parameters:
+        - { name: id, in: path, required: true, description: "The module's ID, with unescaped slashes.", schema: { type: string } }
+      responses:
+        "200":
+          description: The components.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/Component" } }
+        "400": { $ref: "#/components/responses/Text" }
+        "404": { $ref: "#/components/responses/Text" }
+  /api/v0/web/remotecfg/components:
+    get:
+      summary: Returns the components of the remote configuration. With /ID, it returns one of them with its arguments.
+      responses:
+        "200":
+          description: The components; none without the block remotecfg.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/Component" } }
+  /api/v0/web/graph:
+    get:
+      summary: Streams the rates of data for the components outside of modules; with /ID, for those of a module. The stream does not end.
+      parameters:
+        - { name: window, in: query, description: The seconds between two lists., schema: { type: integer, minimum: 1, maximum: 60, default: 5 } }
+      responses:
+        "200":
+          description: >-
+            Lists in JSON, each followed by `|;|`. An element has `componentID`, `type`, and `rate` in items per second. It counts what the
+            component receives, and for prometheus.scrape what it sends; Alloy counts what each component sends. Targets are not counted.
+          content: { text/plain: { schema: { type: string } } }
+        "400": { $ref: "#/components/responses/Text" }
+        "503": { $ref: "#/components/responses/Text" }
   /api/v0/web/debug/{id}:
     get:
       summary: Streams the data that a component receives, sends or discovers. The stream ends when the component is removed or live debugging is disabled.

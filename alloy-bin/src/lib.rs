@@ -24,6 +24,7 @@
 //! | `kubernetes` | `alloy-kube-client` | the objects of a Kubernetes API (feature `kubernetes`) |
 #![forbid(unsafe_code)]
 
+mod advertise;
 pub mod cli;
 pub mod run;
 pub mod service_manager;

@@ -2,6 +2,8 @@
 //! stop.
 
 use alloy_formats::telemetry::write_metrics;
+use alloy_server::sockets::widest_address;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,14 +13,15 @@ use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use crate::cli::{ClusterWaits, RunFlags};
+use crate::advertise;
+use crate::cli::{MoreFlags, RunFlags};
 use crate::components::registrations;
 use crate::graph::{Checked, Hints, Host, LOOK_EVERY, Settings, watch};
 use crate::http_client;
 use crate::logging::Logs;
 use crate::open_files;
 use crate::outbox::UnownedLogs;
-use crate::ownership::{self, Joined, Links};
+use crate::ownership::{self, ClusterFlags, Joined, Links};
 use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
@@ -37,21 +40,21 @@ const REPEATS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the agent until it is asked to stop.
 pub fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
-    run_with(flags, ClusterWaits::default())
+    run_with(flags, MoreFlags::default())
 }
 
-pub(crate) fn run_with(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode> {
+pub(crate) fn run_with(flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(flags, waits));
+    let result = runtime.block_on(serve(flags, more));
     // A hanging disk must not keep the process alive: all important data has been synced by now.
     runtime.shutdown_timeout(Duration::from_secs(1));
     result
 }
 
-async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode> {
+async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::new()?;
 
     // 1. Check everything that can be checked without changing anything.
@@ -67,11 +70,15 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
     let of = || format!("cannot listen on {} (--server.http.listen-addr)", flags.listen);
     let listener = Listener::bind(&flags.listen).await.with_context(of)?;
     let address = listener.address()?;
+    if let Some(previous) = more.previous_storage.as_ref().filter(|folder| storage::was_used(folder)) {
+        tracing::info!(storage = %previous.display(), "--storage.previous-path has data, so it stays in use");
+        flags.storage.clone_from(previous);
+    }
     let _locked = storage::open(&flags.storage)?;
     flags.limit_logs()?;
-    let cluster = flags.cluster.clone().with_storage(&flags.storage);
-    let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, address).await?;
-    ownership.set_backlog_wait(waits.backlog_wait);
+    let (cluster, shared_port) = cluster_flags(&flags, &more, address);
+    let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, shared_port).await?;
+    ownership.set_backlog_wait(more.backlog_wait);
     ownership.set_storage_probe(crate::outbox::logs_have_room);
 
     // 3. Create the components, and the server that shows them.
@@ -115,7 +122,7 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
     let (stop_server, stop_member, stop_graph) =
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
     let serving = tokio::spawn(listener.serve(
-        server::router(state.clone()),
+        more.ui_path_prefix.apply(server::router(state.clone())),
         front,
         links.map(divert),
         stop_server.clone(),
@@ -181,7 +188,7 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
     tracing::info!(signal, "stopping");
     manager.tell("STOPPING=1");
     state.ready.store(false, Ordering::Relaxed);
-    ownership.begin_leaving(tokio::time::Instant::now() + waits.leave_timeout);
+    ownership.begin_leaving(tokio::time::Instant::now() + more.leave_timeout);
     let mut undelivered_records = None;
     let handing_over = async {
         if !ownership.hand_over(HAND_OVER_PATIENCE).await {
@@ -210,6 +217,27 @@ async fn serve(flags: RunFlags, waits: ClusterWaits) -> anyhow::Result<ExitCode>
         _ => tracing::info!("stopped"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the cluster's flags with the addresses that depend on the machine, and the address at which the cluster shares
+/// the port of the HTTP server.
+fn cluster_flags(flags: &RunFlags, more: &MoreFlags, http: SocketAddr) -> (ClusterFlags, SocketAddr) {
+    let mut cluster = flags.cluster.clone().with_storage(&flags.storage);
+    let shared =
+        widest_address(&flags.listen).map_or(http, |widest| SocketAddr::new(widest.ip(), http.port()));
+    cluster.gossip_listen = cluster.gossip_listen.map(|own| widest_address(&own.to_string()).unwrap_or(own));
+    if cluster.enabled && cluster.advertise_address.is_empty() {
+        // With an address to join, the cluster takes the address of the route to it.
+        let has_no_route = cluster.join_addresses.iter().all(String::is_empty);
+        let listens_everywhere = cluster.gossip_listen.unwrap_or(shared).ip().is_unspecified();
+        let found = match &more.advertise_interfaces[..] {
+            [] if has_no_route && listens_everywhere => advertise::usual_address(),
+            [] => None,
+            interfaces => advertise::address_of(interfaces),
+        };
+        cluster.advertise_address = found.map(|address| address.to_string()).unwrap_or_default();
+    }
+    (cluster, shared)
 }
 
 /// Passes connections that begin like a stream between members to the cluster.

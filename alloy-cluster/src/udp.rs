@@ -34,10 +34,17 @@ impl Transport for Udp {
     }
 
     async fn send(&self, to: SocketAddr, packet: &[u8]) -> io::Result<()> {
+        let to = match (self.address, to) {
+            (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
+            _ => to,
+        };
         self.socket.send_to(packet, to).await.map(drop)
     }
 
     async fn receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.socket.recv_from(buffer).await
+        let (length, mut from) = self.socket.recv_from(buffer).await?;
+        // A socket for both families shows a sender with IPv4 as `::ffff:10.0.0.1`.
+        from.set_ip(from.ip().to_canonical());
+        Ok((length, from))
     }
 }

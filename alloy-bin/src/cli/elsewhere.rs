@@ -1,6 +1,7 @@
 //! Handles flags and commands that Alloy has but this program does not. Flags without an effect
 //! here are ignored with a note; others are refused with the alternative to use.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
 use clap::error::ErrorKind;
@@ -16,13 +17,11 @@ enum Fate {
 use Fate::{Only, Passed};
 
 const NO_TLS: &str = "members encrypt their traffic with --cluster.keys-file, not with TLS";
-const NEVER: &[&str] = &[];
-const FALSE: &[&str] = &["false"];
+const FALSE: &[&str] = &["false", "False", "FALSE", "f", "F", "0"];
 
 /// Alloy's flags that are not supported here: the name, whether the flag needs no value, and its
 /// treatment.
 const FLAGS: &[(&str, bool, Fate)] = &[
-    ("cluster.advertise-interfaces", false, Only(NEVER, "name the address: --cluster.advertise-address")),
     ("cluster.enable-tls", true, Only(FALSE, NO_TLS)),
     ("cluster.max-join-peers", false, Passed("one member is enough to find all others")),
     ("cluster.tls-ca-path", false, Only(&[""], NO_TLS)),
@@ -39,21 +38,12 @@ const FLAGS: &[(&str, bool, Fate)] = &[
     ),
     ("disable-reporting", true, Passed("this agent sends no usage reports")),
     ("feature.community-components.enabled", true, Passed("there are no community components")),
-    (
-        "feature.component-shutdown-deadline",
-        false,
-        Only(NEVER, "the time for components to stop cannot be changed"),
-    ),
+    ("feature.component-shutdown-deadline", false, Passed("--cluster.leave-timeout limits the time to stop")),
     ("feature.prometheus.direct-fanout.enabled", true, Passed("components always pass on data directly")),
     ("server.http.enable-graphql", true, Only(FALSE, "there is no GraphQL; see /api/v0")),
     ("server.http.enable-graphql-playground", true, Only(FALSE, "there is no GraphQL; see /api/v0")),
     ("server.http.enable-pprof", true, Passed("there is no pprof; profile with perf")),
     ("server.http.memory-addr", false, Passed("the in-memory address cannot be changed")),
-    (
-        "server.http.ui-path-prefix",
-        false,
-        Only(&["/"], "the server's paths begin at /; let a proxy add the prefix"),
-    ),
     ("stability.level", false, Passed("all features are available at every level")),
     ("windows.priority", false, Passed("this is not Windows")),
 ];
@@ -76,7 +66,7 @@ pub(super) fn sift(arguments: Vec<OsString>, command: &clap::Command) -> Result<
     let Some(own) = command.find_subcommand(called).filter(|_| matches!(called, "run" | "validate")) else {
         return Ok(arguments);
     };
-    let mut kept = Vec::new();
+    let (mut kept, mut foreign) = (Vec::new(), BTreeMap::new());
     let mut rest = arguments.iter().peekable();
     while let Some(argument) = rest.next() {
         if argument == "--" {
@@ -96,6 +86,10 @@ pub(super) fn sift(arguments: Vec<OsString>, command: &clap::Command) -> Result<
             None if *is_switch => "true",
             None => rest.next().map(OsString::as_os_str).and_then(OsStr::to_str).unwrap_or_default(),
         };
+        // The last of repeated flags counts.
+        foreign.insert(name, (value, fate));
+    }
+    for (name, (value, fate)) in foreign {
         match fate {
             Passed(why) => eprintln!("note: --{name} has no effect: {why}"),
             Only(values, _) if values.contains(&value) => {}
@@ -121,7 +115,10 @@ mod tests {
     fn flags_of_alloy_are_passed_over_or_refused_with_a_way_out() {
         check("alloy run x --disable-reporting --stability.level=experimental", Ok("alloy run x"));
         check("alloy run --stability.level experimental x", Ok("alloy run x"));
-        check("alloy run x --server.http.ui-path-prefix=/ --cluster.enable-tls=false", Ok("alloy run x"));
+        check(
+            "alloy run x --config.format=static --config.format=alloy --cluster.enable-tls=false",
+            Ok("alloy run x"),
+        );
         check(
             "alloy run x --storage.path=/y --cluster.enabled",
             Ok("alloy run x --storage.path=/y --cluster.enabled"),

@@ -14,7 +14,7 @@ Examples:
   alloy fmt config.alloy            print the file in the standard layout
   alloy fmt -w *.alloy              write the files that change
   alloy fmt -t *.alloy              list the files that would change, for hooks and pipelines
-  curl -s http://... | alloy fmt -  read standard input
+  curl -s http://... | alloy fmt    read standard input
 
 Comments stay where they are, and formatting a formatted file changes nothing.
 
@@ -26,7 +26,7 @@ Exit codes:
 #[derive(Debug, Args)]
 pub(super) struct Flags {
     /// The files; - for standard input.
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(default_value = "-", value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Write the result to the files instead of standard output.
     #[arg(short, long)]

@@ -7,6 +7,7 @@
 //! | `fmt.rs` | `alloy fmt`: formats configurations in the standard layout |
 //! | `cluster.rs` | `alloy cluster`: asks a running agent for members, owners and the reasons |
 //! | `doctor.rs` | `alloy doctor`: asks all members of the cluster what is wrong |
+//! | `series.rs`, `selector.rs` | `alloy tools prometheus.remote_write`: the series in a log; PromQL's selectors |
 //! | `table.rs` | human-readable tables |
 //! | `manual.rs` | `alloy completion`, `alloy man` |
 //! | `elsewhere.rs` | Alloy's flags and commands that are not supported |
@@ -19,11 +20,13 @@ mod left_out;
 #[cfg(feature = "manual")]
 mod manual;
 mod run;
+mod selector;
+mod series;
 mod table;
 mod validate;
 
 pub use left_out::LeftOut;
-pub(crate) use run::ClusterWaits;
+pub(crate) use run::MoreFlags;
 pub use run::RunFlags;
 
 use std::ffi::OsString;
@@ -32,12 +35,19 @@ use std::process::ExitCode;
 
 use anstyle::{AnsiColor, Style};
 use anyhow::Context as _;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::builder::BoolishValueParser;
+use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
+
+use crate::tools::Tool;
 
 /// A telemetry agent that works as a cluster and runs Grafana Alloy's configuration.
 #[derive(Debug, Parser)]
-#[command(name = "alloy", version, max_term_width = 120, after_help = AFTER_HELP)]
+#[command(name = "alloy", version, disable_version_flag = true, max_term_width = 120, after_help = AFTER_HELP)]
+#[command(args_override_self = true)]
 struct Cli {
+    /// Print the version.
+    #[arg(short = 'v', short_alias = 'V', long = "version", action = ArgAction::Version)]
+    _version: (),
     #[command(subcommand)]
     command: Command,
 }
@@ -52,7 +62,7 @@ Examples:
 
 Environment:
   Every flag has a variable: --server.http.listen-addr is ALLOY_SERVER_HTTP_LISTEN_ADDR, and --write of `alloy fmt` is
-  ALLOY_FMT_WRITE. A flag on the command line has priority.
+  ALLOY_FMT_WRITE. A flag on the command line has priority. If a flag is repeated, the last one counts.
 
 Exit codes:
   0  success
@@ -67,7 +77,7 @@ enum Command {
         #[command(flatten)]
         flags: Box<RunFlags>,
         #[command(flatten)]
-        waits: ClusterWaits,
+        more: MoreFlags,
     },
     /// Checks configurations and reports all errors, without running anything.
     #[command(after_help = validate::AFTER_HELP)]
@@ -90,7 +100,17 @@ enum Command {
     Man(manual::ManFlags),
     /// Inspects write-ahead logs, or waits until an agent is ready.
     #[command(subcommand)]
-    Tools(crate::tools::Tool),
+    Tools(Tools),
+}
+
+/// The tools. A further variant of [`Tool`] would break programs that match on it.
+#[derive(Debug, Subcommand)]
+enum Tools {
+    #[command(flatten)]
+    Public(Tool),
+    /// Shows the series in the write-ahead log of a prometheus.remote_write.
+    #[command(name = "prometheus.remote_write", subcommand)]
+    RemoteWrite(series::Report),
 }
 
 /// Checks a command line. The first argument is the name of the program.
@@ -124,7 +144,7 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         }
     };
     let result = match cli.command {
-        Command::Run { flags, waits } => crate::run::run_with(*flags, waits),
+        Command::Run { flags, more } => crate::run::run_with(*flags, more),
         Command::Validate(flags) => validate::run(&flags),
         Command::Cluster(flags) => cluster::run(&flags),
         Command::Doctor(flags) => doctor::run(&flags),
@@ -133,7 +153,8 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
         Command::Completion(flags) => manual::completion(&flags, command()),
         #[cfg(feature = "manual")]
         Command::Man(flags) => manual::man(&flags, command()),
-        Command::Tools(tool) => crate::tools::run(&tool),
+        Command::Tools(Tools::Public(tool)) => crate::tools::run(&tool),
+        Command::Tools(Tools::RemoteWrite(report)) => series::run(&report),
     };
     match result {
         Ok(code) => code,
@@ -204,12 +225,69 @@ fn command() -> clap::Command {
             _ => flag,
         })
     };
-    Cli::command().mut_subcommands(with_variables)
+    let as_in_alloy = |command: clap::Command| match command.get_name() {
+        "run" | "fmt" => command.mut_args(as_in_go),
+        _ => command,
+    };
+    Cli::command().mut_subcommands(as_in_alloy).mut_subcommands(with_variables)
+}
+
+/// Makes a flag behave as in Go: a switch may have a value, and a repeated list of addresses replaces the earlier one.
+fn as_in_go(flag: clap::Arg) -> clap::Arg {
+    if matches!(flag.get_action(), ArgAction::SetTrue) || flag.get_long() == Some("cluster.enabled") {
+        let flag = flag.action(ArgAction::Set).value_parser(BoolishValueParser::new()).value_name("BOOL");
+        let flag = flag.num_args(0..=1).require_equals(true).default_missing_value("true");
+        return flag.default_value("false").hide_default_value(true).hide_possible_values(true);
+    }
+    if flag.get_long() == Some("cluster.join-addresses") { flag.action(ArgAction::Set) } else { flag }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns the flags of `alloy run x` with these further arguments, as the pages show them.
+    fn shown(arguments: &[&str]) -> Vec<String> {
+        match parse([&["alloy", "run", "x"], arguments].concat()).map(|cli| cli.command) {
+            Ok(Command::Run { flags, .. }) => flags.shown,
+            other => panic!("{arguments:?}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_last_of_a_repeated_flag_counts() {
+        let command = command();
+        let run = command.find_subcommand("run").expect("it is there");
+        for name in run.get_arguments().filter_map(clap::Arg::get_long) {
+            let pairs =
+                [["1s", "2s"], ["1", "2"], ["true", "false"], ["lan", "wan"], [":1", ":2"], ["1GiB", "2GiB"]];
+            let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));
+            let is_valid = |flag: &String| check(["alloy", "run", "x", flag]).is_ok();
+            // These two are lists that grow, the first one also in Alloy.
+            if !matches!(name, "cluster.advertise-interfaces" | "config.leave-out") {
+                let pair = pairs.iter().find(|pair| pair.iter().all(is_valid));
+                let [first, last] = pair.unwrap_or_else(|| panic!("no values for --{name}"));
+                assert_eq!(shown(&[first, last]), shown(&[last]));
+                assert_ne!(shown(&[first]), shown(&[last]));
+            }
+        }
+    }
+
+    #[test]
+    fn a_switch_takes_the_values_of_go() {
+        for (value, expected) in [("", true), ("=true", true), ("=T", true), ("=1", true), ("=False", false)]
+        {
+            let [bundle, cluster] = ["server.http.disable-support-bundle", "cluster.enabled"]
+                .map(|name| format!("--{name}{value}"));
+            let command = parse(["alloy", "run", &bundle, &cluster, "x"]).expect("valid").command;
+            let Command::Run { flags, .. } = command else { panic!("{command:?}") };
+            assert_eq!(
+                (flags.disable_support_bundle, flags.cluster.enabled),
+                (expected, expected),
+                "{value}"
+            );
+        }
+    }
 
     #[test]
     fn the_commands_are_consistent_and_every_flag_has_a_variable_of_its_own() {

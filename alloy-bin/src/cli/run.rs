@@ -8,6 +8,7 @@ use clap::Args;
 use crate::config::parse_duration;
 use crate::outbox::{self, MaxSize};
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
+use alloy_server::PathPrefix;
 
 use super::left_out::LeftOut;
 
@@ -58,10 +59,20 @@ pub struct RunFlags {
     pub shown: Vec<String>,
 }
 
-/// The flags of `alloy run` that limit how long members wait for each other. They are apart from [`RunFlags`] because
-/// a further field there would break programs that create it.
-#[derive(Debug, Clone, Copy, Args)]
-pub(crate) struct ClusterWaits {
+/// Further flags of `alloy run`. They are apart from [`RunFlags`] because a further field there would break programs that
+/// create it.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct MoreFlags {
+    /// The path below which the pages and /api/v0/web are served.
+    #[arg(long = "server.http.ui-path-prefix", value_name = "PATH", default_value = "/")]
+    pub(crate) ui_path_prefix: PathPrefix,
+    /// A folder that is used instead of --storage.path if an agent has stored data in it.
+    #[arg(long = "storage.previous-path", value_name = "DIR")]
+    pub(crate) previous_storage: Option<PathBuf>,
+    /// The network interfaces whose address other members use, separated by commas, or `all`. --cluster.advertise-address
+    /// has priority.
+    #[arg(long = "cluster.advertise-interfaces", value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) advertise_interfaces: Vec<String>,
     /// The longest time that newer samples of a series wait for a member that is gone and had older ones.
     #[arg(long = "cluster.backlog-wait", value_name = "DURATION", default_value = "5m", value_parser = duration)]
     pub(crate) backlog_wait: Duration,
@@ -70,9 +81,15 @@ pub(crate) struct ClusterWaits {
     pub(crate) leave_timeout: Duration,
 }
 
-impl Default for ClusterWaits {
+impl Default for MoreFlags {
     fn default() -> Self {
-        ClusterWaits { backlog_wait: BACKLOG_WAIT, leave_timeout: Duration::from_secs(25) }
+        MoreFlags {
+            ui_path_prefix: PathPrefix::default(),
+            previous_storage: None,
+            advertise_interfaces: Vec::new(),
+            backlog_wait: BACKLOG_WAIT,
+            leave_timeout: Duration::from_secs(25),
+        }
     }
 }
 

@@ -457,7 +457,7 @@ fn flags_that_are_wrong_are_explained() {
     );
     check(
         &["run", "main.alloy", "--cluster.enabled=perhaps"],
-        "error: invalid value 'perhaps' for '--cluster.enabled[=<ENABLED>]'",
+        "error: invalid value 'perhaps' for '--cluster.enabled[=<BOOL>]': value was not a boolean",
     );
     check(
         &["run", "main.alloy", "--cluster.listen-addr=here"],

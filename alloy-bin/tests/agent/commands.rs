@@ -63,11 +63,19 @@ fn fmt_prints_writes_and_tests() {
     world.check("fmt -t a.alloy b.alloy", 0, "", "");
     world.check("fmt -w -", 1, "", "--write needs files; standard input cannot be written to\n");
     assert_eq!(world.run("fmt -w -t a.alloy").0, 2);
-    assert_eq!(world.run("fmt").0, 2);
-    let mut child = world.command("fmt -").stdin(Stdio::piped()).spawn().expect("it starts");
-    child.stdin.take().expect("piped").write_all(b"x  =  1 // y").expect("open");
-    let output = child.wait_with_output().expect("it ends");
-    assert_eq!(told(output), (0, "x = 1 // y\n".to_owned(), String::new()));
+    for line in ["fmt -", "fmt", "fmt --write=false"] {
+        let mut child = world.command(line).stdin(Stdio::piped()).spawn().expect("it starts");
+        child.stdin.take().expect("piped").write_all(b"x  =  1 // y").expect("open");
+        let output = child.wait_with_output().expect("it ends");
+        assert_eq!(told(output), (0, "x = 1 // y\n".to_owned(), String::new()));
+    }
+}
+
+#[test]
+fn the_version_has_three_flags() {
+    for flag in ["-v", "-V", "--version"] {
+        World::new(&[]).check(flag, 0, concat!("alloy ", env!("CARGO_PKG_VERSION"), "\n"), "");
+    }
 }
 
 #[test]

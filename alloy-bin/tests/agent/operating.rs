@@ -9,6 +9,7 @@ use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until;
 use serde_json::Value;
 
+mod as_in_alloy;
 mod live_debugging;
 
 /// The time after which a test has hung.

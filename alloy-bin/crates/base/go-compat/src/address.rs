@@ -30,13 +30,10 @@ pub fn is_listen_address(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
-/// Returns the addresses that a listener tries in turn if `address` has no host, such as `:4317`. The first accepts
-/// both IPv6 and IPv4; the second is for machines without IPv6.
-///
-/// NOTE: Go treats `0.0.0.0` like a missing host. Here it means IPv4 only, so that no port is opened wider than the
-/// configuration says.
+/// Returns the addresses that a listener tries in turn if `address` means all addresses of the machine: `:4317` or, as
+/// in Go, `0.0.0.0:4317`. The first accepts both IPv6 and IPv4; the second is for machines without IPv6.
 pub fn wildcard_addresses(address: &str) -> Option<[SocketAddr; 2]> {
-    let ("", port) = host_and_port(address)? else { return None };
+    let ("" | "0.0.0.0", port) = host_and_port(address)? else { return None };
     Some([(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()])
 }
 
@@ -77,11 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn only_an_address_without_a_host_means_both_families() {
-        let both = wildcard_addresses(":4317").unwrap();
-        assert_eq!(both.map(|address| address.to_string()), ["[::]:4317", "0.0.0.0:4317"]);
-        // Go differs for the first two: it listens on both families, and knows the names of services.
-        for address in ["0.0.0.0:4317", ":http", "localhost:4317", "::1:4317", ":65536", "4317"] {
+    fn an_address_without_a_host_or_with_zeros_means_both_families() {
+        for address in [":4317", "0.0.0.0:4317"] {
+            let both = wildcard_addresses(address).unwrap();
+            assert_eq!(both.map(|address| address.to_string()), ["[::]:4317", "0.0.0.0:4317"]);
+        }
+        // Go differs for the first: it knows the names of services.
+        for address in [":http", "127.0.0.1:4317", "localhost:4317", "::1:4317", ":65536", "4317"] {
             assert_eq!(wildcard_addresses(address), None, "{address}");
         }
     }

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{Component, Context, ExportType, Fanout};
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
-use alloy_go_compat::address::wildcard_addresses;
 use alloy_server::Tls;
+use alloy_server::sockets::{listen_tcp, listen_udp};
 
 use crate::arguments::{Listener, Protocol, Socket};
 use crate::intake::{ActiveSettings, Intake};
@@ -110,11 +109,9 @@ async fn listen(
             tracing::info!(component_id = id, %address, ?protocol, tls = port.tls.is_some(), "taking syslog messages");
             open.lock().unwrap_or_else(PoisonError::into_inner)[port.index] = bound.ok();
         };
-        let opened = match (protocol, wildcard_addresses(address)) {
-            (Protocol::Tcp, Some(all)) => TcpListener::bind(&all[..]).await.map(|tcp| (Some(tcp), None)),
-            (Protocol::Tcp, None) => TcpListener::bind(address).await.map(|tcp| (Some(tcp), None)),
-            (Protocol::Udp, Some(all)) => UdpSocket::bind(&all[..]).await.map(|udp| (None, Some(udp))),
-            (Protocol::Udp, None) => UdpSocket::bind(address).await.map(|udp| (None, Some(udp))),
+        let opened = match protocol {
+            Protocol::Tcp => listen_tcp(address).await.map(|tcp| (Some(tcp), None)),
+            Protocol::Udp => listen_udp(address).await.map(|udp| (None, Some(udp))),
         };
         match opened {
             Ok((Some(tcp), _)) => {

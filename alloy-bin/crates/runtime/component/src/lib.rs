@@ -50,7 +50,7 @@ pub use tap::{Outlet, set_otlp_printer};
 pub use target::Target;
 pub use targets::{MadeOf, SharedTarget, target_values};
 pub use values::{ExportType, export, has_receiver, watch};
-pub use watcher::{ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
+pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
 
 // Released paths of items that other crates define.
 pub use alloy_config::positive;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use async_trait::async_trait;
 
 use crate::{ConsumeError, Consumer, Fanout, Item, MetricsReceiver, TEXT_MAX, Watcher};
-use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
+use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch, Signal};
 
 static OTLP_PRINTER: OnceLock<fn(&OtlpBatch, usize) -> String> = OnceLock::new();
 
@@ -42,7 +42,7 @@ impl Tap {
         let mut watchers = self.watchers();
         watchers.retain(|watcher| !watcher.is_gone());
         self.is_watched.store(!watchers.is_empty(), Ordering::Relaxed);
-        watchers.iter().for_each(|watcher| batch.show(watcher));
+        watchers.iter().for_each(|watcher| watcher.see(batch));
     }
 
     fn watchers(&self) -> MutexGuard<'_, Vec<Watcher>> {
@@ -80,11 +80,18 @@ impl Consumer<SampleBatch> for Tap {
 
 /// A batch whose content can be shown in human-readable form.
 pub(crate) trait Shown {
+    /// Returns Alloy's name for the kind of the items, and their number.
+    fn count(&self) -> (&'static str, usize);
+
     /// Offers each item of the batch to the watcher.
     fn show(&self, watcher: &Watcher);
 }
 
 impl Shown for LogBatch {
+    fn count(&self) -> (&'static str, usize) {
+        ("loki_log", self.len())
+    }
+
     fn show(&self, watcher: &Watcher) {
         for stream in &self.streams {
             for entry in &stream.entries {
@@ -103,6 +110,10 @@ impl Shown for LogBatch {
 }
 
 impl Shown for SampleBatch {
+    fn count(&self) -> (&'static str, usize) {
+        ("prometheus_metric", self.len())
+    }
+
     fn show(&self, watcher: &Watcher) {
         for sample in self.iter() {
             watcher.offer(|| {
@@ -118,6 +129,10 @@ impl Shown for SampleBatch {
 }
 
 impl Shown for ProfileBatch {
+    fn count(&self) -> (&'static str, usize) {
+        ("profile", self.profiles.len())
+    }
+
     fn show(&self, watcher: &Watcher) {
         for profile in &self.profiles {
             watcher.offer(|| {
@@ -131,6 +146,15 @@ impl Shown for ProfileBatch {
 }
 
 impl Shown for OtlpBatch {
+    fn count(&self) -> (&'static str, usize) {
+        let kind = match self.signal {
+            Signal::Metrics => "otel_metric",
+            Signal::Logs => "otel_log",
+            Signal::Traces => "otel_trace",
+        };
+        (kind, self.items as usize)
+    }
+
     fn show(&self, watcher: &Watcher) {
         watcher.offer(|| {
             let labels = format!("{} items, {} bytes", self.items, self.body.len());

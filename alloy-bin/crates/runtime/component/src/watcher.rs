@@ -1,12 +1,14 @@
 //! A client that watches the data that passes a component's receiver. Watching never slows a batch
 //! down: items that find the watcher's queue full are counted and left out.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::Serialize;
 use tokio::sync::mpsc;
 
+use crate::tap::Shown;
 use alloy_formats::telemetry::Labels;
 use alloy_relabel::{LabelSet, Rules};
 
@@ -70,6 +72,24 @@ pub struct Watcher {
     draws: AtomicU64,
     left_out: Arc<AtomicU64>,
     rules: Option<CurrentRules>,
+    /// Only a watcher that counts items instead of showing them has this.
+    counts: Option<Counts>,
+}
+
+/// The number of items by their kind, with Alloy's names for the kinds.
+type Counts = Arc<Mutex<BTreeMap<&'static str, u64>>>;
+
+/// The receiving end of a [`Watcher`] that only counts. Dropping it ends the counting.
+pub struct Counted {
+    counts: Counts,
+    _connection: Watched,
+}
+
+impl Counted {
+    /// Returns the number of items of each kind that has passed, such as `loki_log`.
+    pub fn into_counts(self) -> BTreeMap<&'static str, u64> {
+        std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 /// The receiving end of a [`Watcher`].
@@ -85,9 +105,28 @@ impl Watcher {
     pub fn new(share: f64) -> (Watcher, Watched) {
         let (send, items) = mpsc::channel(ITEMS_MAX);
         let left_out = Arc::<AtomicU64>::default();
-        let watcher =
-            Watcher { items: send, share, draws: AtomicU64::new(0), left_out: left_out.clone(), rules: None };
+        let watcher = Watcher {
+            items: send,
+            share,
+            draws: AtomicU64::new(0),
+            left_out: left_out.clone(),
+            rules: None,
+            counts: None,
+        };
         (watcher, Watched { items, left_out })
+    }
+
+    /// Creates a watcher that counts the items of all batches, and shows none.
+    pub fn counting() -> (Watcher, Counted) {
+        let (counts, (watcher, watched)) = (Counts::default(), Watcher::new(0.0));
+        (Watcher { counts: Some(counts.clone()), ..watcher }, Counted { counts, _connection: watched })
+    }
+
+    /// Shows or counts the items of a batch.
+    pub(crate) fn see(&self, batch: &impl Shown) {
+        let Some(counts) = &self.counts else { return batch.show(self) };
+        let (kind, items) = batch.count();
+        *counts.lock().unwrap_or_else(PoisonError::into_inner).entry(kind).or_default() += items as u64;
     }
 
     /// Shows for each sample and line also the effect of the rules that `rules` returns.

@@ -30,6 +30,7 @@
 //! | `succession.rs` | which endpoint gets the log of an endpoint that was removed |
 //! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
 //! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
+//! | `stored.rs` | reads the bodies in a log for tools, without opening it |
 //! | `budget.rs` | the disk space that all logs may use together |
 //! | `options.rs`, `policy.rs` | everything that a component configures |
 //! | `flush_limit.rs` | how long an outbox continues to send after it is told to stop |
@@ -84,6 +85,7 @@ mod request;
 mod sender;
 mod sink;
 mod standing;
+mod stored;
 mod successes;
 mod succession;
 mod tenant_lanes;
@@ -119,6 +121,7 @@ pub use policy::{Policy, RetryLimit};
 pub use record::{Piece, Series};
 pub use rejection::Rejection;
 pub use sink::{Sink, SinkArguments, SinkComponent};
+pub use stored::read_bodies;
 pub use unowned::{Unowned, UnownedLogs};
 
 // Released names.

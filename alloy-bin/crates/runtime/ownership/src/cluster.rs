@@ -78,7 +78,7 @@ pub async fn start(flags: &ClusterFlags, hostname: &str, http: SocketAddr) -> an
     let hint = last_view.as_ref().map(LastView::read).unwrap_or_default();
     let config = ClusterConfig {
         join: flags.join_addresses.iter().filter(|address| !address.is_empty()).cloned().collect(),
-        rejoin_interval: flags.rejoin_interval,
+        rejoin_interval: flags.rejoin_pause(),
         timing: flags.timing.timing(),
         zone: flags.zone.clone(),
         weight: flags.weight,

@@ -1,6 +1,6 @@
 //! The cluster's command-line flags, with the same names as in Alloy.
 
-use std::net::SocketAddr;
+use std::net::{AddrParseError, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,6 +9,9 @@ use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 
 use alloy_config::parse_duration;
+
+/// A time that does not pass while an agent runs, and that can still be added to an instant.
+const NEVER: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// Flags of the cluster. Each has its environment variable, which the flag goes before.
 #[derive(Debug, Clone, Args)]
@@ -45,8 +48,8 @@ pub struct ClusterFlags {
         hide = true
     )]
     pub discover_peers: Option<String>,
-    /// The interval at which these addresses are looked up again.
-    #[arg(long = "cluster.rejoin-interval", env = "ALLOY_CLUSTER_REJOIN_INTERVAL", value_name = "DURATION", default_value = "15s", value_parser = pause)]
+    /// The interval at which these addresses are looked up again; 0: only while no other member is known.
+    #[arg(long = "cluster.rejoin-interval", env = "ALLOY_CLUSTER_REJOIN_INTERVAL", value_name = "DURATION", default_value = "15s", value_parser = duration)]
     pub rejoin_interval: Duration,
     /// The address that other members use, with or without a port [default: the listen address].
     #[arg(
@@ -58,7 +61,7 @@ pub struct ClusterFlags {
     )]
     pub advertise_address: String,
     /// The address for traffic between members, UDP and TCP [default: that of the HTTP server].
-    #[arg(long = "cluster.listen-addr", env = "ALLOY_CLUSTER_LISTEN_ADDR", value_name = "HOST:PORT")]
+    #[arg(long = "cluster.listen-addr", env = "ALLOY_CLUSTER_LISTEN_ADDR", value_name = "HOST:PORT", value_parser = listen_address)]
     pub gossip_listen: Option<SocketAddr>,
     /// The number of members, including this node, that must be present before it takes targets. If the cluster shrinks later,
     /// the node continues.
@@ -160,6 +163,11 @@ impl ClusterFlags {
         Ok(())
     }
 
+    /// Returns the time between two lookups of the addresses to join.
+    pub(super) fn rejoin_pause(&self) -> Duration {
+        if self.rejoin_interval.is_zero() { NEVER } else { self.rejoin_interval }
+    }
+
     /// Returns the address that other members use to reach this node.
     pub(super) fn advertised(&self, listen: SocketAddr) -> anyhow::Result<SocketAddr> {
         let text = self.advertise_address.as_str();
@@ -182,11 +190,10 @@ fn duration(text: &str) -> Result<Duration, String> {
     found.ok_or_else(|| "expected a duration such as 15s or 1m".to_owned())
 }
 
-fn pause(text: &str) -> Result<Duration, String> {
-    duration(text).and_then(|pause| match pause.is_zero() {
-        true => Err("expected a duration longer than 0, such as 15s".to_owned()),
-        false => Ok(pause),
-    })
+/// Parses an address whose host may be missing.
+fn listen_address(text: &str) -> Result<SocketAddr, AddrParseError> {
+    text.parse()
+        .or_else(|error| if text.starts_with(':') { format!("0.0.0.0{text}").parse() } else { Err(error) })
 }
 
 /// Parses a number of shares as hundredths, the unit of `alloy_cluster`.

@@ -340,7 +340,10 @@ fn the_defaults_are_those_of_the_command_line() {
     assert_eq!(parse(&text), Ok(format!("{flags:?}")));
     assert_eq!(parse(&["--cluster.wait-timeout=0"]), parse(&[]));
     assert!(parse(&["--cluster.weight=0"]).unwrap_err().contains("a number from 0.01 to 655"));
-    assert!(parse(&["--cluster.rejoin-interval=0s"]).unwrap_err().contains("longer than 0"));
+    let never = ClusterFlags { rejoin_interval: Duration::ZERO, ..ClusterFlags::default() };
+    assert_eq!(parse(&["--cluster.rejoin-interval=0s"]), Ok(format!("{never:?}")));
+    assert!(never.rejoin_pause() > Duration::from_hours(24 * 365));
+    assert_eq!(parse(&["--cluster.listen-addr=:7"]), parse(&["--cluster.listen-addr=0.0.0.0:7"]));
 }
 
 /// The simulation predicts the real moves, and the ranking of each key agrees with it.

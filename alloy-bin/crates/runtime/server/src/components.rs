@@ -120,6 +120,36 @@ pub(super) fn routes() -> Router<Arc<State>> {
     Router::new()
         .route("/api/v0/web/components", get(list))
         .route("/api/v0/web/components/{*id}", get(details))
+        .route("/api/v0/web/modules/{*path}", get(list_module))
+        .route("/api/v0/web/remotecfg/components", get(list_remote))
+        .route("/api/v0/web/remotecfg/components/{*id}", get(details))
+        .route("/api/v0/web/remotecfg/modules/{*path}", get(list_module))
+}
+
+/// Returns the components that are directly in a module; the empty ID stands for the configuration itself. `None` means
+/// that no component is in or below such a module.
+pub(super) fn in_module(state: &State, module: &str) -> Option<Vec<Component>> {
+    let mut components = state.components.list();
+    let below = format!("{module}/");
+    let exists = module.is_empty() || components.iter().any(|component| component.id().starts_with(&below));
+    components.retain(|component| component.module_id == module);
+    exists.then_some(components)
+}
+
+pub(super) fn no_module(module: &str) -> Response {
+    (StatusCode::NOT_FOUND, format!("there is no module {module:?} with components\n")).into_response()
+}
+
+/// Answers `MODULE/components`. The ID of a module may contain slashes.
+async fn list_module(Extract(state): Extract<Arc<State>>, Path(path): Path<String>) -> Response {
+    let Some(module) = path.strip_suffix("/components") else {
+        return (StatusCode::NOT_FOUND, "expected MODULE/components\n").into_response();
+    };
+    in_module(&state, module).map_or_else(|| no_module(module), |found| Json(found).into_response())
+}
+
+async fn list_remote(Extract(state): Extract<Arc<State>>) -> Response {
+    Json(in_module(&state, "remotecfg").unwrap_or_default()).into_response()
 }
 
 async fn list(Extract(state): Extract<Arc<State>>) -> Response {

@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `listener.rs` | accepts connections, and passes on those that are not HTTP |
+//! | `sockets.rs` | opens the sockets of all listeners, for IPv4 and IPv6 |
 //! | `port.rs` | the ports of components that receive data |
 //! | `datagrams.rs` | the kernel's buffer of a UDP port |
 //! | `receiver.rs` | the shell of components to which senders push data |
@@ -10,6 +11,7 @@
 //! | `intake.rs` | refusals and metrics of requests |
 //! | `cors.rs` | the answers to the CORS requests of browsers |
 //! | `routes.rs` | the routes, among them `/-/ready`, `/-/healthy`, `/-/reload`, `/metrics` |
+//! | `prefix.rs` | moves the pages below `--server.http.ui-path-prefix` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
 //! | `problems.rs` | `/api/v0/problems`: what is wrong now |
@@ -18,6 +20,7 @@
 //! | `events.rs` | `/api/v0/events`: tells clients when there is something new |
 //! | `support.rs`, `zip.rs` | `/-/support`: an archive with the data that maintainers need first |
 //! | `tail.rs` | `/api/v0/web/debug/ID`: live data that a component receives |
+//! | `rates.rs` | `/api/v0/web/graph`: the rates at which data passes the components |
 //! | `ui/` | the web user interface |
 //! | `settings.rs` | the `http` block |
 //! | `front.rs` | TLS and passwords between the port and the routes |
@@ -34,12 +37,15 @@ mod front;
 mod intake;
 mod listener;
 mod port;
+mod prefix;
 mod problems;
 mod process;
+mod rates;
 mod receiver;
 mod released;
 mod routes;
 mod settings;
+pub mod sockets;
 mod support;
 mod tail;
 mod targets;
@@ -55,6 +61,7 @@ pub use front::{Front, Protection};
 pub use intake::{Refusal, RequestMetrics};
 pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
 pub use port::{Listen, Port, PortBlock};
+pub use prefix::PathPrefix;
 pub use process::ProcessMetrics;
 pub use receiver::{Intake, Push, PushApi, PushConfig, PushReceiver, push_route};
 pub use released::{ProcessFigures, RequestFigures, receive};

@@ -8,7 +8,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alloy_go_compat::address::wildcard_addresses;
 use axum::Router;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -23,6 +22,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
+use super::sockets::listen_tcp;
 
 /// The longest time until a connection must have sent its first bytes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -77,11 +77,7 @@ pub struct Listener {
 impl Listener {
     /// Binds `address` (`host:port`, or `:port` for all addresses of the machine; port 0 selects a free port).
     pub async fn bind(address: &str) -> anyhow::Result<Self> {
-        let tcp = match wildcard_addresses(address) {
-            Some(all) => TcpListener::bind(&all[..]).await?,
-            None => TcpListener::bind(address).await?,
-        };
-        Ok(Listener { tcp, limits: Limits::default() })
+        Ok(Listener { tcp: listen_tcp(address).await?, limits: Limits::default() })
     }
 
     /// Takes a port that is bound and does not block.

@@ -14,6 +14,7 @@ use super::cluster;
 use super::components::{self, Components};
 use super::events;
 use super::problems;
+use super::rates;
 use super::support::{Support, with_support};
 use super::tail::{self, Tail};
 #[cfg(feature = "ui")]
@@ -94,6 +95,11 @@ pub fn router(state: Arc<State>) -> Router {
         .merge(components::routes())
         .merge(problems::routes())
         .route("/api/v0/web/debug/{*id}", get(tail::debug))
+        .route("/api/v0/web/graph", get(rates::of_root))
+        .route("/api/v0/web/graph/{*module}", get(rates::of_module))
+        .route("/debug/pprof", get(no_profiles))
+        .route("/debug/pprof/", get(no_profiles))
+        .route("/debug/pprof/{*profile}", get(no_profiles))
         .route("/api/v0/events", get(events::events));
     #[cfg(feature = "ui")]
     let router = router.merge(ui::routes());
@@ -125,6 +131,12 @@ async fn reload(Extract(state): Extract<Arc<State>>) -> Response {
         Ok(()) => (StatusCode::OK, "config reloaded\n").into_response(),
         Err(error) => (StatusCode::BAD_REQUEST, format!("{}\n", error.trim_end())).into_response(),
     }
+}
+
+async fn no_profiles() -> Response {
+    let advice = "this agent is not written in Go and has no pprof: profile it with perf, \
+                  and see process_resident_memory_bytes in /metrics for its memory\n";
+    (StatusCode::NOT_FOUND, advice).into_response()
 }
 
 async fn metrics(Extract(state): Extract<Arc<State>>) -> Response {

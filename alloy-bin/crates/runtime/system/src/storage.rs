@@ -50,6 +50,16 @@ const NAMESPACES: [&str; 7] =
 /// The most levels of folders: a component in a module in a module, its log, a signal.
 const DEPTH_MAX: usize = 16;
 
+/// Returns true if an agent has used this folder for its storage.
+pub fn was_used(path: &Path) -> bool {
+    let is_ours = |name: &str| name == LOCK || NAMESPACES.iter().any(|namespace| name.starts_with(namespace));
+    fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .any(|entry| is_ours(&entry.file_name().to_string_lossy()))
+}
+
 /// Creates the folder, tests that it is writable (better now than at the first batch), and removes
 /// the rights of other users. No other agent can use the folder while the returned file is open:
 /// two agents would overwrite each other's positions.

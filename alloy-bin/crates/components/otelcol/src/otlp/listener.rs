@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 use super::settings::Keepalive;
-use alloy_go_compat::address::wildcard_addresses;
+use alloy_server::sockets::bind_tcp;
 use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, gives_up, handshake};
 
 /// Largest number of open connections of a port. Each uses about 20 KiB and a file descriptor.
@@ -65,12 +65,7 @@ impl Port {
     /// Binds the address.
     pub(super) fn bind(endpoint: &str, tls: Option<&TlsBlock>, manners: Manners) -> anyhow::Result<Self> {
         let of = || format!("cannot listen on {endpoint}");
-        let tcp = match wildcard_addresses(endpoint) {
-            Some(all) => std::net::TcpListener::bind(&all[..]),
-            None => std::net::TcpListener::bind(endpoint),
-        };
-        let tcp = tcp.with_context(of)?;
-        tcp.set_nonblocking(true).with_context(of)?;
+        let tcp = bind_tcp(endpoint).with_context(of)?;
         let address = tcp.local_addr().with_context(of)?;
         let protocols: &[&[u8]] = if manners.is_grpc { &[b"h2"] } else { &[b"h2", b"http/1.1"] };
         let tls = tls.map(|block| Tls::new(block.clone(), protocols)).transpose()?.map(Arc::new);

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use super::ingest::Ingest;
 use alloy_component::Attempt;
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
-use alloy_go_compat::address::wildcard_addresses;
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
 use alloy_otlp_core::join_otlp;
 use alloy_server::datagrams;
+use alloy_server::sockets::bind_udp;
 
 /// The time that the consumers have for packets.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -40,12 +40,7 @@ impl Packets {
     /// Binds the address.
     pub fn bind(endpoint: &str, protocol: ThriftProtocol) -> anyhow::Result<Self> {
         let of = || format!("cannot listen on {endpoint} (UDP)");
-        let socket = match wildcard_addresses(endpoint) {
-            Some(all) => std::net::UdpSocket::bind(&all[..]),
-            None => std::net::UdpSocket::bind(endpoint),
-        };
-        let socket = socket.with_context(of)?;
-        socket.set_nonblocking(true).with_context(of)?;
+        let socket = bind_udp(endpoint).with_context(of)?;
         let address = socket.local_addr().with_context(of)?;
         Ok(Packets {
             socket: Mutex::new(Some(socket)),

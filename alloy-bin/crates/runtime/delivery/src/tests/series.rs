@@ -49,6 +49,22 @@ fn check(receiver: &Receiver, lane: u64, numbers: std::ops::Range<i64>) {
     });
 }
 
+#[tokio::test]
+async fn a_tool_reads_the_bodies_of_records_that_have_only_points() {
+    let world = world().await;
+    let outbox = world.open().await;
+    let pages: Vec<Piece> = (0..40).map(|number| page(number as u64 % 2, number)).collect();
+    for page in &pages {
+        outbox.accept(std::slice::from_ref(page)).await.expect("there is room");
+    }
+    assert!(outbox.log().lag_bytes < 10 * pages[0].body.len() as u64, "most records refer to others");
+    let log = alloy_wal::Inspection::open(&world.options.directory).expect("a log");
+    let mut bodies = Vec::new();
+    let unreadable = crate::read_bodies(&log, with_points, |body| bodies.push(decompress(body)));
+    assert_eq!(unreadable.expect("readable"), 0);
+    assert_eq!(bodies, pages.iter().map(|page| decompress(&page.body)).collect::<Vec<_>>());
+}
+
 /// The endpoint is away, the agent dies and comes back: all that was accepted arrives with its labels, in
 /// its order, and once. Most of it was stored without labels.
 #[tokio::test]

@@ -36,6 +36,9 @@ pub(crate) fn routes() -> Router<Arc<State>> {
         .route("/logs", get(logs::page))
         // The addresses of Alloy's pages.
         .route("/graph", get(async || Redirect::permanent("/components")))
+        .route("/graph/{*module}", get(async || Redirect::permanent("/components")))
+        .route("/remotecfg", get(async || Redirect::permanent("/components")))
+        .route("/remotecfg/component/{*id}", get(components::details))
         .route("/clustering", get(async || Redirect::permanent("/")))
         .route("/ui/style.css", get(async || asset("text/css; charset=utf-8", include_str!("style.css"))))
         .route(

@@ -24,7 +24,7 @@
     busy = false;
     if (wanted) { wanted = false; refresh(); }
   }
-  const events = new EventSource("/api/v0/events");
+  const events = new EventSource(new URL("../api/v0/events", document.currentScript.src));
   events.addEventListener("change", refresh);
   events.addEventListener("open", () => { say("live"); refresh(); });
   events.addEventListener("error", () => say("the agent does not answer"));
