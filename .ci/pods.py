@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the image as the chart says: three pods with real isolation, without a Kubernetes.
+"""Runs the minimal image as the chart says: three pods with real isolation, without a Kubernetes.
 
 Helm renders a StatefulSet; this program does with it what the kubelet and the controller would do: each pod is a container of Podman with the rendered
 arguments, variables, user and mounts, an address of its own, and a volume that outlives it. dnsmasq answers for the headless Service.
@@ -10,11 +10,9 @@ arrives once.
 import itertools
 import json
 import os
-import pathlib
 import re
 import shutil
 import signal
-import sys
 import time
 import urllib.parse
 import urllib.request
@@ -23,7 +21,8 @@ from typing import Any
 import yaml
 from chart import CHART, Json, documents, fetch_helms, render
 from containers import podman
-from lib import FOLDER, OPTIONS, ROOT, dnsmasq, fail, main, need, run, say, start, wait_until
+from image import fetch_base, make_image, stripped_agent
+from lib import FOLDER, dnsmasq, fail, main, run, say, start, wait_until
 from lib.received import SINK, Received, Writer
 
 GATEWAY, ADDRESSES = "10.99.0.1", (f"10.99.0.{number}" for number in itertools.count(10))
@@ -95,7 +94,7 @@ def test() -> None:
     LOGS.mkdir()
     command, received = podman(), Received()
     run(*command, "network", "create", "--subnet=10.99.0.0/24", f"--gateway={GATEWAY}", "--disable-dns", "pods")
-    image = run(*command, "pull", "--quiet", f"oci-archive:{make_image()}").strip()
+    image = run(*command, "pull", "--quiet", f"oci-archive:{make_image('image.tar', stripped_agent(), '--minimal')}").strip()
     objects = render_objects()
     workload = next(thing for thing in objects if thing["kind"] == "StatefulSet")
     readiness = next(thing["spec"]["containers"][0]["args"] for thing in objects if thing["kind"] == "Pod")
@@ -128,19 +127,6 @@ def test() -> None:
         received.expect(writer.end())
     finally:
         run(*command, "rm", "--force", "--all", "--time=0")
-
-
-def make_image() -> pathlib.Path:
-    """Makes the image. The same input gives the same bytes, which is tried with a small program."""
-    def make(name: str, program: object) -> pathlib.Path:
-        run(sys.executable, ROOT / "charts/image/oci.py", FOLDER / name, f"amd64={program}")
-        return FOLDER / name
-
-    if make("one.tar", need("true")).read_bytes() != make("two.tar", need("true")).read_bytes():
-        fail("two builds of the image differ")
-    # Without its symbols, the agent is packed in a third of the time.
-    run("strip", "-o", FOLDER / "alloy", OPTIONS.alloy)
-    return make("image.tar", FOLDER / "alloy")
 
 
 def config(stage: str) -> str:
@@ -190,5 +176,10 @@ def wait_ready(pods: list[Pod]) -> None:
     wait_until("all pods are ready and see each other", lambda: all(map(sees_all, pods)))
 
 
+def fetch() -> object:
+    fetch_base()
+    return fetch_helms()
+
+
 if __name__ == "__main__":
-    main(test, "OK: pods run as rendered, follow their ConfigMap, and are replaced without a loss.", fetch=fetch_helms)
+    main(test, "OK: pods run as rendered, follow their ConfigMap, and are replaced without a loss.", fetch=fetch)

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
 """Writes an OCI image layout as one tar: `docker load`, `skopeo copy oci-archive:...` and `ctr image import` take it.
 
-    oci.py OUT.tar ARCH=BINARY[,SBOM]...
+    oci.py [--minimal] OUT.tar ARCH=BINARY,BASE[,DOCUMENT]...
 
-Inside are the binary, certificates, a user, and folders to mount things at; no shell, no package manager. A binary that is not static
-gets the libraries that it is linked to from this machine, which is good for tests. The same input gives the same bytes; times are
-SOURCE_DATE_EPOCH.
+BASE is a folder with the layers of base.py; the documents go to /usr/share/doc/alloy. The image runs as root and has the paths of Grafana's. The
+minimal one runs as 65532, and has no programs but the agent. The same input gives the same bytes; times are SOURCE_DATE_EPOCH.
 """
 
 import datetime
@@ -16,20 +15,22 @@ import json
 import os
 import pathlib
 import re
-import subprocess
 import sys
 import tarfile
 
+from base import needed
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CERTIFICATES = pathlib.Path("/etc/ssl/certs/ca-certificates.crt")
 UID = 65532
+# The user that Grafana's image has beside root.
+GRAFANAS_UID = 473
 TIME = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 INDEX = "application/vnd.oci.image.index.v1+json"
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.M).group(1)
 
 
-def main(out, images):
+def main(out, images, is_minimal):
     blobs = {}
 
     def blob(media, data, **more):
@@ -40,16 +41,19 @@ def main(out, images):
     manifests = []
     for image in images:
         arch, _, paths = image.partition("=")
-        binary, _, sbom = paths.partition(",")
-        layer = tar(files(pathlib.Path(binary), sbom))
+        binary, base, *documents = map(pathlib.Path, paths.split(","))
+        program = binary.read_bytes()
+        below = ["certificates", "libc", "tools"] if not is_minimal else ["certificates", "libc"] if any(needed(program)) else ["certificates"]
+        layers = [(base / f"{name}.tar").read_bytes() for name in below] + [tar(files(program, documents, is_minimal))]
         manifests.append(blob(MANIFEST, as_json({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
-            "config": blob("application/vnd.oci.image.config.v1+json", as_json(config(arch, layer))),
-            "layers": [blob("application/vnd.oci.image.layer.v1.tar+gzip", gzip.compress(layer, 9, mtime=0))],
+            "config": blob("application/vnd.oci.image.config.v1+json", as_json(config(arch, layers, is_minimal))),
+            "layers": [blob("application/vnd.oci.image.layer.v1.tar+gzip", gzip.compress(layer, 6, mtime=0)) for layer in layers],
         }), platform={"architecture": arch, "os": "linux"}))
+    tag = f"{VERSION}-minimal" if is_minimal else VERSION
     index = blob(INDEX, as_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests}), annotations={
-        "org.opencontainers.image.ref.name": VERSION, "io.containerd.image.name": f"docker.io/library/alloy:{VERSION}"})
+        "org.opencontainers.image.ref.name": tag, "io.containerd.image.name": f"docker.io/library/alloy:{tag}"})
     entries = [("oci-layout", 0o644, 0, as_json({"imageLayoutVersion": "1.0.0"})),
                ("index.json", 0o644, 0, as_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": [index]}))]
     entries += [(f"blobs/sha256/{digest}", 0o644, 0, data) for digest, data in sorted(blobs.items())]
@@ -57,49 +61,45 @@ def main(out, images):
     print(f"{out}: {index['digest']}, {', '.join(image.partition('=')[0] for image in images)}")
 
 
-def files(binary, sbom):
-    """(path, mode, owner, content) of all that is in the image; a folder has no content."""
+def files(program, documents, is_minimal):
+    """(path, mode, owner, content) of all that is in the top layer; a folder has no content."""
+    users = {"alloy": UID} if is_minimal else {"alloy": GRAFANAS_UID, "nonroot": UID}
+    passwd = "root:x:0:0:root:/root:/bin/sh\n" + "".join(f"{name}:x:{uid}:{uid}::/var/lib/alloy:/bin/false\n" for name, uid in users.items())
     found = [
-        ("bin/alloy", 0o755, 0, binary.read_bytes()),
-        ("etc/passwd", 0o644, 0, b"root:x:0:0:root:/:/bin/false\nalloy:x:%d:%d:alloy:/var/lib/alloy:/bin/false\n" % (UID, UID)),
-        ("etc/group", 0o644, 0, b"root:x:0:\nalloy:x:%d:\n" % UID),
+        # /bin is a link to /usr/bin.
+        ("usr/bin/alloy", 0o755, 0, program),
+        ("etc/passwd", 0o644, 0, passwd.encode()),
+        ("etc/group", 0o644, 0, "".join(f"{name}:x:{gid}:\n" for name, gid in {"root": 0, **users}.items()).encode()),
         ("etc/nsswitch.conf", 0o644, 0, b"hosts: files dns\n"),
-        ("etc/ssl/certs/ca-certificates.crt", 0o644, 0, CERTIFICATES.read_bytes()),
-        ("usr/share/doc/alloy/LICENSE", 0o644, 0, (ROOT / "LICENSE").read_bytes()),
+        ("etc/alloy/config.alloy", 0o644, 0, b"// Mount your configuration over this file.\n"),
     ]
-    found += [(folder, 0o755, 0, None) for folder in ("etc/alloy", "etc/alloy-cluster", "proc", "sys", "dev", "run")]
-    found += [("tmp", 0o1777, 0, None), ("var/lib/alloy", 0o770, UID, None)]
-    if sbom:
-        found.append(("usr/share/doc/alloy/sbom.spdx.json", 0o644, 0, pathlib.Path(sbom).read_bytes()))
-    for library in libraries(binary):
-        found.append((str(library).lstrip("/"), 0o755, 0, library.read_bytes()))
+    found += [(f"usr/share/doc/alloy/{path.name}", 0o644, 0, path.read_bytes()) for path in (ROOT / "LICENSE", *documents)]
+    found += [(folder, 0o755, 0, None) for folder in ("etc/alloy-cluster", "proc", "sys", "dev", "run", "var/log")]
+    found += [("tmp", 0o1777, 0, None), ("root", 0o700, 0, None)]
+    # A container may run as any user. The agent keeps the content of its storage to itself.
+    found += [(folder, 0o1777, users["alloy"], None) for folder in ("var/lib/alloy", "var/lib/alloy/data", "data-alloy")]
     return found
 
 
-def libraries(binary):
-    """What a dynamic binary is linked to; nothing for a static one."""
-    listed = subprocess.run(["ldd", binary], capture_output=True, text=True)
-    paths = re.findall(r"(/\S+) \(0x", listed.stdout) if listed.returncode == 0 else []
-    return [pathlib.Path(path) for path in paths]
-
-
-def config(arch, layer):
+def config(arch, layers, is_minimal):
+    # Grafana's image stores its data one level deeper than the minimal one. A volume of either is found.
+    storage = ["--storage.path=/var/lib/alloy"] if is_minimal else ["--storage.path=/var/lib/alloy/data", "--storage.previous-path=/var/lib/alloy"]
     return {
         "architecture": arch,
         "os": "linux",
         "created": datetime.datetime.fromtimestamp(TIME, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"),
         "config": {
             # A number: only so can Kubernetes see that it is not root.
-            "User": f"{UID}:{UID}",
-            "Env": ["PATH=/bin"],
+            "User": f"{UID}:{UID}" if is_minimal else "0:0",
+            "Env": ["PATH=/usr/local/bin:/usr/bin:/bin"],
             "Entrypoint": ["/bin/alloy"],
-            "Cmd": ["run", "/etc/alloy/config.alloy", "--storage.path=/var/lib/alloy", "--server.http.listen-addr=0.0.0.0:12345"],
+            "Cmd": ["run", "/etc/alloy/config.alloy", *storage, "--server.http.listen-addr=0.0.0.0:12345"],
             "ExposedPorts": {"12345/tcp": {}, "12345/udp": {}},
             "WorkingDir": "/",
             "Labels": {"org.opencontainers.image.title": "alloy", "org.opencontainers.image.version": VERSION,
                        "org.opencontainers.image.licenses": "Apache-2.0"},
         },
-        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}" for layer in layers]},
     }
 
 
@@ -125,4 +125,5 @@ def as_json(value):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], sys.argv[2:])
+    words = [word for word in sys.argv[1:] if word != "--minimal"]
+    main(words[0], words[1:], "--minimal" in sys.argv)

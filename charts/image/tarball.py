@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Writes what a machine without containers needs, for each architecture: alloy-VERSION-linux-ARCH.tar.gz, and their SHA256SUMS.
 
-    tarball.py FOLDER RUNS ARCH=BINARY[,SBOM]...
+    tarball.py FOLDER RUNS ARCH=BINARY[,DOCUMENT]...
 
-Inside, laid out as below /usr: the binary, completions, manual pages, the unit of docs/systemd, licence and SBOM. RUNS is one of the
+Inside, laid out as below /usr: the binary, completions, manual pages, the unit of docs/systemd, licence and documents. RUNS is one of the
 binaries that runs on this machine: it makes completions and pages, which are the same for all. The same input gives the same bytes; times
 are SOURCE_DATE_EPOCH.
 """
@@ -28,13 +28,12 @@ def main(folder, runs, binaries):
     sums = []
     for one in binaries:
         arch, _, paths = one.partition("=")
-        binary, _, sbom = paths.partition(",")
+        binary, *documents = paths.split(",")
         found = shared | {"bin/alloy": pathlib.Path(binary).read_bytes()}
-        if sbom:
-            found["share/doc/alloy/sbom.spdx.json"] = pathlib.Path(sbom).read_bytes()
+        found |= {f"share/doc/alloy/{path.name}": path.read_bytes() for path in map(pathlib.Path, documents)}
         name = f"alloy-{VERSION}-linux-{arch}"
         entries = [(f"{name}/{path}", 0o755 if path.startswith("bin/") else 0o644, 0, data) for path, data in found.items()]
-        packed = gzip.compress(tar(entries), 9, mtime=0)
+        packed = gzip.compress(tar(entries), 6, mtime=0)
         (folder / f"{name}.tar.gz").write_bytes(packed)
         sums.append(f"{hashlib.sha256(packed).hexdigest()}  {name}.tar.gz\n")
     (folder / "SHA256SUMS").write_text("".join(sums))
