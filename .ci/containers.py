@@ -18,6 +18,7 @@ import time
 
 from lib import FOLDER, OPTIONS, Agent, Program, fail, main, need, run, say, start, wait_until
 from lib.pages import parse
+from lib.podman import podman
 from lib.received import SINK, Received
 
 HOST, IMAGE = f"unix://{FOLDER}/docker.sock", "writer:1"
@@ -39,19 +40,6 @@ done
 LAST "$name $run $((number + 1))"
 while :; do sleep 1; done
 """
-# Podman's defaults on a machine without systemd. Debian's crun refuses machines with both versions of cgroups.
-PODMAN = f"""\
-[containers]
-log_driver = "k8s-file"
-[engine]
-cgroup_manager = "cgroupfs"
-events_logger = "file"
-runtime = "runc"
-tmp_dir = "{FOLDER}/libpod"
-[network]
-network_backend = "netavark"
-network_config_dir = "{FOLDER}/networks"
-"""
 ONE = Agent("alloy", SINK + f"""
 discovery.docker "all" {{ host = "{HOST}"; refresh_interval = "1s"; filter {{ name = "label"; values = ["com.example.read=yes"] }} }}
 discovery.relabel "all" {{
@@ -70,15 +58,6 @@ prometheus.exporter.cadvisor "here" {{
   docker_host = "{HOST}"; containerd_host = "{FOLDER}/containerd.sock"; enabled_metrics = {json.dumps(KINDS)}; env_metadata_allowlist = ["REGION"]
 }}
 """
-
-
-def podman(*words: str) -> list[str]:
-    """Returns a command of Podman, which also writes to fixed folders: these are the test's own mounts."""
-    (FOLDER / "containers.conf").write_text(PODMAN)
-    for fixed in ("/run", "/var/lib"):
-        run("mount", "-t", "tmpfs", "tmpfs", fixed)
-    return ["env", f"CONTAINERS_CONF={FOLDER}/containers.conf", need("podman"), f"--root={FOLDER}/root", f"--runroot={FOLDER}/runroot",
-            "--storage-driver=vfs", *words]
 
 
 def docker(*words: str) -> str:
