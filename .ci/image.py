@@ -8,8 +8,8 @@ import subprocess
 import sys
 import time
 
-from containers import podman
 from lib import CACHE, FOLDER, OPTIONS, ROOT, Program, fail, main, need, run, say, start, wait_until
+from lib.podman import podman
 from lib.received import SINK, Received
 from lib.tools import fetching
 

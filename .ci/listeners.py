@@ -9,6 +9,7 @@ import platform
 import re
 import socket
 import struct
+from functools import partial
 
 from lib import ROOT, Agent, fail, main, members_agree, run, say, start, wait_until
 
@@ -69,14 +70,19 @@ def check(name: str, host: str, clients: list[str], members: list[str], advertis
     for hosts, tcp, udp in ((clients, [*TCP, one.port], UDP), (members, [4000], [4000, one.port])):
         for client in hosts:
             for port in tcp:
-                wait_until(f"{name}: TCP {client} {port} accepts", lambda place=(client, port): socket.create_connection(place, 5).close() is None)
+                wait_until(f"{name}: TCP {client} {port} accepts", partial(accepts, (client, port)))
             for port in udp:
-                wait_until(f"{name}: UDP {client} {port} is open", lambda place=(client, port): is_open(place))
+                wait_until(f"{name}: UDP {client} {port} is open", partial(is_open, (client, port)))
     if problems := one.json("/api/v0/cluster/members")["problems"] + two.json("/api/v0/cluster/members")["problems"]:
         fail(f"{name}: {problems}")
     one.kill()
     two.kill()
     say(f"{name}: all ports are open for {' and '.join(clients)}")
+
+
+def accepts(place: tuple[str, int]) -> bool:
+    with socket.create_connection(place, 5):
+        return True
 
 
 def is_open(place: tuple[str, int]) -> bool:

@@ -20,9 +20,9 @@ from typing import Any
 
 import yaml
 from chart import CHART, Json, documents, fetch_helms, render
-from containers import podman
 from image import fetch_base, make_image, stripped_agent
 from lib import FOLDER, dnsmasq, fail, main, run, say, start, wait_until
+from lib.podman import podman
 from lib.received import SINK, Received, Writer
 
 GATEWAY, ADDRESSES = "10.99.0.1", (f"10.99.0.{number}" for number in itertools.count(10))
