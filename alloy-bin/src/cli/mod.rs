@@ -165,9 +165,9 @@ pub fn main_from(arguments: impl IntoIterator<Item: Into<OsString>>) -> ExitCode
     }
 }
 
-/// Writes to standard output. A closed pipe, as with `| head`, is not an error.
+/// Writes to standard output, with styles only on a terminal. A closed pipe, as with `| head`, is not an error.
 fn print(text: &[u8]) -> anyhow::Result<ExitCode> {
-    match std::io::stdout().write_all(text) {
+    match anstream::stdout().write_all(text) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(error).context("cannot write to standard output")
         }
