@@ -10,7 +10,7 @@ use super::record::Refers;
 use super::{Piece, WithPoints};
 
 /// The most bytes of records that are kept because later ones may refer to them. The bases of a million series take
-/// about 30 MiB, and the records between them eight times as much.
+/// about 30 MiB, and the records between them at most sixteen times as much.
 const BASES_BYTES_MAX: usize = 1 << 30;
 
 /// Calls `visit` with the body of each record, oldest first. Returns the number of records that cannot be read, because
@@ -28,7 +28,7 @@ pub fn read_bodies(
             Item::Gap(gap) => return unreadable += gap.positions.end - gap.positions.start,
         };
         match Piece::decode(&record.payload) {
-            Some((piece, Refers::Nothing)) => visit(&piece.body),
+            Some((piece, Refers::Nothing | Refers::CopyOf(_))) => visit(&piece.body),
             Some((piece, Refers::Floor(floor))) => {
                 visit(&piece.body);
                 while let Some(oldest) = bases.first_entry()

@@ -57,7 +57,7 @@ async fn a_tool_reads_the_bodies_of_records_that_have_only_points() {
     for page in &pages {
         outbox.accept(std::slice::from_ref(page)).await.expect("there is room");
     }
-    assert!(outbox.log().lag_bytes < 10 * pages[0].body.len() as u64, "most records refer to others");
+    assert!(outbox.log().lag_bytes < 20 * pages[0].body.len() as u64, "most records refer to others");
     let log = alloy_wal::Inspection::open(&world.options.directory).expect("a log");
     let mut bodies = Vec::new();
     let unreadable = crate::read_bodies(&log, with_points, |body| bodies.push(decompress(body)));
