@@ -51,6 +51,49 @@ async fn what_20f842f_has_stored_is_delivered_and_continued() {
     check_release("20f842f").await;
 }
 
+/// Each sink, with `WAL` in the place of its block `wal`, and `;` for a new line.
+const SINKS: &str = r#"
+prometheus.remote_write "a" { endpoint { url = "http://ADDRESS/" }; WAL }
+loki.write "a" { endpoint { url = "http://ADDRESS/" }; WAL }
+pyroscope.write "a" { endpoint { url = "http://ADDRESS/" }; WAL }
+otelcol.exporter.otlp "a" { client { endpoint = "ADDRESS" }; WAL }
+otelcol.exporter.otlphttp "a" { client { endpoint = "http://ADDRESS" }; WAL }
+otelcol.exporter.loadbalancing "a" {
+  resolver { static { hostnames = ["ADDRESS"] } }
+  protocol { otlp { client { }; WAL } }
+}
+"#;
+/// The number of their logs: each exporter of OTLP has one for each signal.
+const SINK_LOGS: usize = 3 + 3 * 3;
+
+#[cfg(target_os = "linux")]
+#[test]
+fn every_sink_maps_its_segments_if_its_wal_block_says_so() {
+    // The folder for temporary files may be on a file system that is refused.
+    let folder = tempfile::tempdir_in("/dev/shm").expect("a temporary folder");
+    let endpoint = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let sinks = SINKS.replace("ADDRESS", &endpoint.local_addr().expect("bound").to_string());
+    let config = sinks.replace("WAL", r#"wal { mmap = true; segment_bytes = "1MiB" }"#).replace(';', "\n");
+    std::fs::write(folder.path().join("config.alloy"), config).expect("writable");
+    let agent = Command::new(env!("CARGO_BIN_EXE_alloy"))
+        .args(["run", "config.alloy", "--storage.path=.", "--server.http.listen-addr=127.0.0.1:0"])
+        .current_dir(folder.path())
+        .stdin(Stdio::null())
+        .stderr(std::fs::File::create(folder.path().join("stderr")).expect("writable"))
+        .spawn();
+    let mut agent = Agent(agent.expect("it starts"));
+    let started = std::time::Instant::now();
+    loop {
+        let said = std::fs::read_to_string(folder.path().join("stderr")).expect("a text");
+        if said.matches("mmap=true").count() == SINK_LOGS {
+            break;
+        }
+        let is_running = agent.0.try_wait().expect("a child").is_none();
+        assert!(is_running && !said.contains("mmap=false") && started.elapsed() < PATIENCE, "{said}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
 async fn check_release(release: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/storage").join(release);

@@ -11,7 +11,7 @@ use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
     Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit, Sink,
-    SinkArguments, SinkComponent, WalBlock, WalSettings,
+    SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
@@ -99,7 +99,7 @@ pub struct Endpoints {
 
 impl EndpointArguments {
     /// Returns the options of the endpoint, its policy, and its tenant.
-    fn options(&self, wal: &WalBlock, context: &Context) -> anyhow::Result<(Options, Policy, String)> {
+    fn options(&self, wal: &WalSettings, context: &Context) -> anyhow::Result<(Options, Policy, String)> {
         let tenant = self.tenant_id.clone().unwrap_or_default();
         let mut fixed = LOKI_PUSH_HEADERS.to_vec();
         if !tenant.is_empty() {
@@ -115,7 +115,11 @@ impl EndpointArguments {
         };
         let mut options = self.common.options(&fixed, self.retry, batching, wal, &context.storage)?;
         options.clearance = Some(Arc::new(context.ownership.owner_fence()));
-        Ok((options, Policy::default().with_limit(self.retry_limit).with_tenants(), tenant))
+        Ok((
+            options,
+            Policy::default().with_limit(self.retry_limit).with_tenants().with_segments(wal),
+            tenant,
+        ))
     }
 }
 

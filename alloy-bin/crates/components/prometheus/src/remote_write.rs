@@ -21,7 +21,7 @@ use tokio::time::{MissedTickBehavior, interval_at};
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_delivery::{
     Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry, Sink,
-    SinkArguments, SinkComponent, WalBlock,
+    SinkArguments, SinkComponent, WalSettings,
 };
 use alloy_formats::telemetry::{Labels, Page, SampleBatch, write_metrics};
 use alloy_formats::{
@@ -89,7 +89,7 @@ pub struct EndpointState {
 impl EndpointArguments {
     fn options(
         &self,
-        wal: &WalBlock,
+        wal: &WalSettings,
         external: &Labels,
         storage: &Path,
         default_deadline: Duration,
@@ -130,7 +130,7 @@ impl EndpointArguments {
                 ("prometheus_remote_storage_shards_max", queue.max_shards),
             ],
         };
-        Ok((options, Policy::default().with_series(), state))
+        Ok((options, Policy::default().with_series().with_segments(wal), state))
     }
 }
 

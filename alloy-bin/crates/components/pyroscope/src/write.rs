@@ -121,7 +121,7 @@ impl SinkArguments for Arguments {
         let all = Group::open(&self.endpoints, context, |endpoint| {
             Ok((
                 endpoint.options(&self.wal, context)?,
-                Policy::default().with_limit(endpoint.retry_limit),
+                Policy::default().with_limit(endpoint.retry_limit).with_segments(&self.wal),
                 (),
             ))
         })?;

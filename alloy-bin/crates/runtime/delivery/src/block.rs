@@ -204,11 +204,17 @@ pub struct WalSettings {
     pub block: WalBlock,
     /// The treatment of new data while a log is full.
     pub when_full: WhenFull,
+    /// True if segments are written and read through memory mappings.
+    pub mmap: bool,
 }
 
 impl Decode for WalSettings {
     fn decode(body: &mut Body<'_>) -> Self {
-        WalSettings { block: WalBlock::decode(body), when_full: body.optional("when_full", WhenFull::Refuse) }
+        WalSettings {
+            block: WalBlock::decode(body),
+            when_full: body.optional("when_full", WhenFull::Refuse),
+            mmap: body.optional("mmap", false),
+        }
     }
 }
 

@@ -16,7 +16,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use alloy_wal::{
-    Access, ConsumerId, FileStorage, Gap, Item, Log, Policy, Position, Read, Start, Wal, Watermarks,
+    Access, ConsumerId, FileStorage, Gap, Item, Log, MappedStorage, Policy, Position, Read, Start, Storage,
+    Wal, Watermarks,
 };
 use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -53,6 +54,13 @@ const RELEASE_LOOK: Duration = Duration::from_millis(1);
 const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
 /// The shortest time between two log lines about refused data.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The way in which a log writes and reads its segments.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Segments {
+    Plain,
+    Mapped,
+}
 
 /// The log of one endpoint.
 pub(super) struct EndpointLog {
@@ -118,9 +126,10 @@ impl EndpointLog {
         name: &str,
         limits: &LogLimits,
         with_points: Option<WithPoints>,
+        segments: Segments,
     ) -> anyhow::Result<Self> {
         let of = || format!("cannot open the log {}", directory.display());
-        let log = open_log(directory, name, limits, with_points.is_some()).with_context(of)?;
+        let log = open_log(directory, name, limits, with_points.is_some(), segments).with_context(of)?;
         EndpointLog::of(log, directory, name, limits, with_points).with_context(of)
     }
 
@@ -142,11 +151,16 @@ impl EndpointLog {
     }
 
     /// Opens or creates an adopted log. It has the counters of the endpoint's own log.
-    pub(super) fn open_adopted(options: &Options, own: &EndpointLog) -> anyhow::Result<Self> {
+    pub(super) fn open_adopted(
+        options: &Options,
+        own: &EndpointLog,
+        segments: Segments,
+    ) -> anyhow::Result<Self> {
         let Options { directory, endpoint, log: limits, batching, .. } = options;
         let of = || format!("cannot open the log {}", directory.display());
         let with_points = batching.form.with_points;
-        let log = open_log(directory, &endpoint.name, limits, with_points.is_some()).with_context(of)?;
+        let log =
+            open_log(directory, &endpoint.name, limits, with_points.is_some(), segments).with_context(of)?;
         let mut endpoint_log =
             EndpointLog::start(log, directory, &endpoint.name, limits, with_points).with_context(of)?;
         endpoint_log.figures = own.figures.clone();
@@ -446,7 +460,8 @@ fn open_log(
     name: &str,
     limits: &LogLimits,
     has_bases: bool,
-) -> alloy_wal::Result<Arc<Log>> {
+    segments: Segments,
+) -> anyhow::Result<Arc<Log>> {
     let limits = alloy_wal::Options {
         segment_bytes: limits.segment_bytes / PAGE_BYTES * PAGE_BYTES,
         max_bytes: limits.max_bytes.unwrap_or(MAX_BYTES.max(limits.least_bytes())),
@@ -457,11 +472,18 @@ fn open_log(
         ..alloy_wal::Options::default()
     };
     // The agent's umask decides who may read the files, as for everything that the agent stores.
-    let storage = FileStorage::open_with(directory, Access::Umask)?;
-    let log = Arc::new(Log::open_on(Arc::new(storage), limits)?);
+    let files = FileStorage::open_with(directory, Access::Umask)?;
+    let storage: Arc<dyn Storage> = match segments {
+        Segments::Plain => Arc::new(files),
+        Segments::Mapped => Arc::new(MappedStorage::new(files).map_err(|error| {
+            anyhow::anyhow!("{error}. Remove mmap from the block wal, or choose another volume")
+        })?),
+    };
+    let log = Arc::new(Log::open_on(storage, limits)?);
     let recovery = log.recovery();
     tracing::info!(
         endpoint = name,
+        mmap = segments == Segments::Mapped,
         records = recovery.positions.end - recovery.positions.start,
         segments = recovery.segments,
         cut_records = recovery.cut_records,

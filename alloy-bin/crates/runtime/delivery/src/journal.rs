@@ -13,7 +13,7 @@ use alloy_wal::{Item, Position};
 use anyhow::Context as _;
 use bytes::Bytes;
 
-use super::endpoint_log::{EndpointLog, first_group};
+use super::endpoint_log::{EndpointLog, Segments, first_group};
 use super::keeper::Round;
 use super::{Error, LogLimits, Piece, open_logs};
 use alloy_formats::telemetry::Page;
@@ -54,7 +54,8 @@ impl Journal {
     /// Opens or creates the log in a directory, and passes the records that were not released to `found`, in their
     /// order. `name` is the name in messages.
     pub fn open(directory: &Path, name: &str, mut found: impl FnMut(StoredRecord)) -> anyhow::Result<Self> {
-        let endpoint_log = Arc::new(EndpointLog::open(directory, name, &LogLimits::default(), None)?);
+        let endpoint_log =
+            Arc::new(EndpointLog::open(directory, name, &LogLimits::default(), None, Segments::Plain)?);
         open_logs::note(directory, Arc::downgrade(&endpoint_log));
         let journal = Journal { endpoint_log, kept: Mutex::default() };
         let mut position = journal.endpoint_log.next_to_send(0);

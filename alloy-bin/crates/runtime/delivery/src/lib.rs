@@ -186,8 +186,13 @@ impl Outbox {
     pub fn open_with(options: Options, policy: Policy) -> anyhow::Result<Self> {
         let options = Arc::new(options);
         let with_points = options.batching.form.with_points;
-        let endpoint_log =
-            EndpointLog::open(&options.directory, &options.endpoint.name, &options.log, with_points)?;
+        let endpoint_log = EndpointLog::open(
+            &options.directory,
+            &options.endpoint.name,
+            &options.log,
+            with_points,
+            policy.segments,
+        )?;
         let endpoint_log = Arc::new(endpoint_log);
         open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
         let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options, policy))?);

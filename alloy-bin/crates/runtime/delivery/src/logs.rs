@@ -218,7 +218,7 @@ fn open_adopted(own: &Sender, directory: PathBuf) -> anyhow::Result<Arc<Sender>>
     options.log = LogLimits { max_bytes, sync_interval: Duration::ZERO, ..options.log };
     options.batching.in_flight_bytes = options.batching.in_flight_bytes.min(IN_FLIGHT_BYTES);
     options.batching.deadline = options.batching.deadline.min(DEADLINE);
-    let log = own.adopted(EndpointLog::open_adopted(&options, &own.endpoint_log)?, options);
+    let log = own.adopted(EndpointLog::open_adopted(&options, &own.endpoint_log, own.segments())?, options);
     log.gate.expect_other_logs();
     Ok(Arc::new(log))
 }

@@ -1,8 +1,11 @@
-//! The rules for failed requests that a component can set in addition to the [`Options`](crate::Options).
+//! The rules for failed requests, and the kind of segments, that a component can set in addition to the
+//! [`Options`](crate::Options).
 
 use std::time::Duration;
 
 use super::answer::Obstacle;
+use super::block::WalSettings;
+use super::endpoint_log::Segments;
 use alloy_config::Body;
 
 /// The number of retries of [`RetryLimit::Unset`], which is Alloy's default for logs and profiles.
@@ -22,6 +25,7 @@ pub struct Policy {
     pub has_series: bool,
     /// True if records name their tenants. The log is then read past the records of a tenant that is behind.
     pub has_tenants: bool,
+    pub(super) segments: Segments,
 }
 
 impl Default for Policy {
@@ -32,6 +36,7 @@ impl Default for Policy {
             backoff_jitter: 0.5,
             has_series: false,
             has_tenants: false,
+            segments: Segments::Plain,
         }
     }
 }
@@ -40,6 +45,11 @@ impl Policy {
     /// Sets the retry limit.
     pub fn with_limit(self, retry_limit: RetryLimit) -> Self {
         Policy { retry_limit, ..self }
+    }
+
+    /// Takes the kind of segments from the `wal` block.
+    pub fn with_segments(self, wal: &WalSettings) -> Self {
+        Policy { segments: if wal.mmap { Segments::Mapped } else { Segments::Plain }, ..self }
     }
 
     /// Sets [`Policy::has_series`].

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::client::{Client, TENANT};
 use super::delivery::Delivery;
-use super::endpoint_log::EndpointLog;
+use super::endpoint_log::{EndpointLog, Segments};
 use super::order::{Gate, Index};
 use super::reader::Reader;
 use super::standing::Standing;
@@ -68,6 +68,10 @@ impl Sender {
             url: options.endpoint.url.to_string(),
             options,
         }
+    }
+
+    pub(super) fn segments(&self) -> Segments {
+        self.delivery.policy.segments
     }
 
     pub(super) fn name(&self) -> &str {

@@ -124,7 +124,7 @@ impl Exporter {
                         tenant_patience: Options::TENANT_PATIENCE,
                         clearance: None,
                     },
-                    common.retry.policy,
+                    common.retry.policy.with_segments(&common.wal),
                 )?,
                 signal,
             ))
