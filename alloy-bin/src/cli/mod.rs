@@ -232,14 +232,14 @@ fn command() -> clap::Command {
     Cli::command().mut_subcommands(as_in_alloy).mut_subcommands(with_variables)
 }
 
-/// Makes a flag behave as in Go: a switch may have a value, and a repeated list of addresses replaces the earlier one.
+/// Makes a flag behave as in Go: a switch may have a value.
 fn as_in_go(flag: clap::Arg) -> clap::Arg {
     if matches!(flag.get_action(), ArgAction::SetTrue) || flag.get_long() == Some("cluster.enabled") {
         let flag = flag.action(ArgAction::Set).value_parser(BoolishValueParser::new()).value_name("BOOL");
         let flag = flag.num_args(0..=1).require_equals(true).default_missing_value("true");
         return flag.default_value("false").hide_default_value(true).hide_possible_values(true);
     }
-    if flag.get_long() == Some("cluster.join-addresses") { flag.action(ArgAction::Set) } else { flag }
+    flag
 }
 
 #[cfg(test)]
@@ -263,8 +263,9 @@ mod tests {
                 [["1s", "2s"], ["1", "2"], ["true", "false"], ["lan", "wan"], [":1", ":2"], ["1GiB", "2GiB"]];
             let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));
             let is_valid = |flag: &String| check(["alloy", "run", "x", flag]).is_ok();
-            // These two are lists that grow, the first one also in Alloy.
-            if !matches!(name, "cluster.advertise-interfaces" | "config.leave-out") {
+            // These are lists that grow: the first one also in Alloy, the others as in release 0.1.0.
+            if !matches!(name, "cluster.advertise-interfaces" | "cluster.join-addresses" | "config.leave-out")
+            {
                 let pair = pairs.iter().find(|pair| pair.iter().all(is_valid));
                 let [first, last] = pair.unwrap_or_else(|| panic!("no values for --{name}"));
                 assert_eq!(shown(&[first, last]), shown(&[last]));
