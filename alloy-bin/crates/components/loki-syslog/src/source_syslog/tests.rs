@@ -143,7 +143,7 @@ async fn messages_come_with_their_labels_over_tcp_and_udp() {
     };
     assert_eq!((rest(&labels), text.as_str()), (rest(expected), "one"));
 
-    let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let udp = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     udp.send_to(b"<13>1 - h - - - - two", running.address(1)).await.unwrap();
     assert_eq!(running.lines(2).await[1].1, "<13>1 - h - - - - two");
     udp.send_to(b"hello", running.address(1)).await.unwrap();
