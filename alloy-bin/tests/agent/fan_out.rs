@@ -321,7 +321,9 @@ async fn an_optional_sink_drops_and_counts_and_holds_nobody_up() {
 async fn tail_sampling_repeats_nothing_and_says_that_its_traces_wait() {
     let policy = "decision_wait = \"10ms\"; policy {; name = \"all\"; type = \"always_sample\"; }";
     let between = ("otelcol.processor.tail_sampling", SPANS, SPANS, policy);
-    let world = World::start(Some(between), sink_for(SPANS), SMALL).await;
+    // The reserve is one segment. It has to hold a whole message of sampled traces, which has up to 1 MiB.
+    let small = "wal {; segment_bytes = \"2MiB\"; max_bytes = \"10MiB\"; }";
+    let world = World::start(Some(between), sink_for(SPANS), small).await;
     assert_eq!(world.fill(SPANS).await, BATCHES);
     let waits =
         |(id, reason): &(String, String)| id.ends_with(".between") && reason.contains("small has no room");

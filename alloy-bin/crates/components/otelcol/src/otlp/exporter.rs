@@ -163,13 +163,14 @@ impl Exporter {
     }
 
     async fn pieces(&self, batch: &OtlpBatch) -> Vec<Piece> {
-        let (packing, max_items, split) = (self.packing, self.max_items, self.split);
+        let (packing, split) = (self.packing, self.split);
+        let limit = PieceLimit { items: self.max_items, packed_bytes: self.piece_bytes_max };
         let all = move |batch: &OtlpBatch| match split {
             // Data from one resource stays in order, because it uses one lane.
-            None => pieces(batch, twox_hash::XxHash64::oneshot(0, first_resource(batch)), packing, max_items),
+            None => pieces(batch, twox_hash::XxHash64::oneshot(0, first_resource(batch)), packing, limit),
             Some(split) => {
                 let parts = split(batch).into_iter();
-                parts.flat_map(|(lane, part)| pieces(&part, lane, packing, max_items)).collect()
+                parts.flat_map(|(lane, part)| pieces(&part, lane, packing, limit)).collect()
             }
         };
         if batch.body.len() < LARGE_BYTES {
@@ -187,28 +188,37 @@ impl Exporter {
     }
 }
 
-/// Compresses the batch in parts that are small enough for every receiver.
-fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, max_items: u32) -> Vec<Piece> {
+/// The largest piece that the user's settings and the log allow.
+#[derive(Clone, Copy)]
+struct PieceLimit {
+    items: u32,
+    packed_bytes: usize,
+}
+
+/// Compresses the batch in parts that are small enough for every receiver, and for the log.
+fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, limit: PieceLimit) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut rest = vec![batch.clone()];
     while let Some(part) = rest.pop() {
-        let is_large = part.items > max_items || part.body.len() > REQUEST_BYTES;
-        if is_large && part.items > 1 {
-            let half = part.items / 2;
-            rest.push(otlp_part(&part, half, part.items));
-            rest.push(otlp_part(&part, 0, half));
-        } else {
+        let is_single = part.items <= 1;
+        if is_single || part.items <= limit.items && part.body.len() <= REQUEST_BYTES {
             let body = packing.pack(part.signal, &part.body);
-            pieces.push(Piece {
-                lane,
-                items: part.items,
-                newest_ms: now_ms(),
-                tenant: None,
-                origin: None,
-                series: None,
-                body,
-            });
+            if is_single || body.len() <= limit.packed_bytes {
+                pieces.push(Piece {
+                    lane,
+                    items: part.items,
+                    newest_ms: now_ms(),
+                    tenant: None,
+                    origin: None,
+                    series: None,
+                    body,
+                });
+                continue;
+            }
         }
+        let half = part.items / 2;
+        rest.push(otlp_part(&part, half, part.items));
+        rest.push(otlp_part(&part, 0, half));
     }
     pieces
 }
