@@ -31,13 +31,13 @@ const SINKS: [Sink; 5] = [Sink::RemoteWrite, Sink::Loki, Sink::OtlpHttp, Sink::O
 /// The reaction of a backend to a request.
 #[derive(Debug, Clone, Copy)]
 enum Behaviour {
-    /// It stores the good items, and says that the others exceed its limit of series.
+    /// The endpoint stores the good items, and says that the others exceed its limit of series.
     AtLimit,
-    /// It stores nothing of a request with a bad item, and gives this status.
+    /// The endpoint stores nothing of a request with a bad item, and gives this status.
     RefusesBad(u16),
-    /// It gives this answer to every request.
+    /// The endpoint gives this answer to every request.
     Answers(u16, &'static str),
-    /// It redirects to a page.
+    /// The endpoint redirects to a page.
     WantsLogin,
 }
 

@@ -1,5 +1,5 @@
 //! The API `/api/v0/web/graph`: the rates at which data passes the components of a module, in the form of Alloy's API.
-//! It shows no content, so it does not need the block `livedebugging`.
+//! The answer has only rates, so this route does not need the block `livedebugging`.
 
 use std::sync::Arc;
 use std::time::Duration;
