@@ -52,6 +52,9 @@ pub use targets::{MadeOf, SharedTarget, target_values};
 pub use values::{ExportType, export, has_receiver, watch};
 pub use watcher::{Counted, ITEMS_MAX, Item, TEXT_MAX, Watched, Watcher};
 
+// Accounts and tasks, so that a component needs no further crate for them.
+pub use alloy_system::{Account, Condition, Fault, Flow, Reason, discard, essential, inherit, report, spawn};
+
 // Released paths of items that other crates define.
 pub use alloy_config::positive;
 pub use alloy_formats::telemetry::Lanes;

@@ -2,16 +2,27 @@
 //!
 //! | file | content |
 //! | --- | --- |
+//! | `account.rs` | [`discard`], the only way to drop or refuse data; the balance of a component's items |
+//! | `reason.rs` | the descriptions of discarded data and of faults |
+//! | `problems.rs` | the problems of a component: losses, faults, warnings in the log |
+//! | `rate.rs` | items per second |
 //! | `clock.rs` | the current time |
 //! | `open_files.rs` | the limit of open files |
 //! | `storage.rs` | the folder of `--storage.path`, and the atomic replacement of files |
-//! | `tasks.rs` | the results of tasks |
+//! | `tasks.rs` | the start and the supervision of tasks |
 #![forbid(unsafe_code)]
 
+mod account;
 mod clock;
 pub mod open_files;
+mod problems;
+mod rate;
+mod reason;
 pub mod storage;
 mod tasks;
 
+pub use account::{Account, Balance, Flow, discard};
 pub use clock::{UniqueTimes, now_ns, now_s};
-pub use tasks::{finished, join};
+pub use problems::{Condition, Discarded, Problem, list_log_line, report};
+pub use reason::{Fate, Fault, Reason, Severity};
+pub use tasks::{Pauses, essential, finished, inherit, join, report_panics, spawn, supervise};
