@@ -1,5 +1,13 @@
 //! Repairs JSON from other programs, so that strict parsers accept it.
 
+/// Parses JSON as Go does: a text that is refused gets a second try as [`mended_json`].
+pub fn lenient_json<T: serde::de::DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_str(json).or_else(|error| match mended_json(json.as_bytes()) {
+        Some(mended) => serde_json::from_slice(&mended),
+        None => Err(error),
+    })
+}
+
 /// Returns the text in a form that strict parsers accept, or `None` if there is nothing to repair.
 ///
 /// - A byte-order mark at the start is removed.
@@ -58,5 +66,6 @@ mod tests {
         check(br#""\ud83d\n\ud83dx""#, r#""\ufffd\n\ufffdx""#);
         check(b"\"\xe9t\xe9\"", "\"\u{fffd}t\u{fffd}\"");
         check(b"\xef\xbb\xbf{}", "{}");
+        assert_eq!(lenient_json::<String>(r#""cut \ud83d""#).expect("it is mended"), "cut \u{fffd}");
     }
 }

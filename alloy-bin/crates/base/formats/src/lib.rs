@@ -73,7 +73,7 @@ pub use exposition::{Outline, ParseError, TextFormat, parse_text};
 pub use exposition_protobuf::{Histograms, ProtobufError, parse_protobuf};
 pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
-pub use json_text::mended_json;
+pub use json_text::{lenient_json, mended_json};
 pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};

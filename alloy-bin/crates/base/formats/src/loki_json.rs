@@ -11,7 +11,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor,
+};
 
 use super::json_text::mended_json;
 use super::loki_request::{LokiRequestError, PushedStream, Room, set};
@@ -108,13 +110,16 @@ impl<'de> Visitor<'de> for Part<'_> {
                 reader.take()?;
                 reader.streams.push(PushedStream { labels: Ok(Vec::new()), entries: Vec::new() });
                 while let Some(key) = map.next_key::<Cow<'_, str>>()? {
-                    match &*key {
+                    match &*key.to_ascii_lowercase() {
                         "stream" => {
-                            let labels: BTreeMap<String, String> = map.next_value()?;
+                            let labels: BTreeMap<String, LabelValue> = map.next_value()?;
                             let wrong = labels.keys().find(|name| !is_name(name));
                             let wrong = wrong.map(|name| format!("{name:?} is no name of a label"));
                             let stream = reader.streams.last_mut().expect("it was pushed above");
-                            stream.labels = wrong.map_or_else(|| Ok(labels.into_iter().collect()), Err);
+                            stream.labels = wrong.map_or_else(
+                                || Ok(labels.into_iter().map(|(name, value)| (name, value.0)).collect()),
+                                Err,
+                            );
                         }
                         "values" => map.next_value_seed(Part::Values(reader))?,
                         _ => drop(map.next_value::<IgnoredAny>()?),
@@ -124,7 +129,8 @@ impl<'de> Visitor<'de> for Part<'_> {
             reader => {
                 let Part::Request(reader) = reader else { return Err(A::Error::custom("no object")) };
                 while let Some(key) = map.next_key::<Cow<'_, str>>()? {
-                    match &*key {
+                    // Go's JSON decoder ignores the case of field names.
+                    match &*key.to_ascii_lowercase() {
                         "streams" => map.next_value_seed(Part::Streams(reader))?,
                         _ => drop(map.next_value::<IgnoredAny>()?),
                     }
@@ -154,6 +160,47 @@ impl<'de> Visitor<'de> for Part<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// The value of a label. Loki also takes numbers and booleans, as their text.
+struct LabelValue(String);
+
+impl<'de> Deserialize<'de> for LabelValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(LabelValue(String::new()))
+    }
+}
+
+impl Visitor<'_> for LabelValue {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string, a number or a boolean")
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Self, E> {
+        Ok(LabelValue(text.to_owned()))
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Self, E> {
+        Ok(LabelValue(number.to_string()))
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Self, E> {
+        Ok(LabelValue(number.to_string()))
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<Self, E> {
+        Ok(LabelValue(crate::go_number(number)))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Self, E> {
+        Ok(LabelValue(value.to_string()))
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
     }
 }
 
@@ -191,6 +238,15 @@ mod tests {
     }
 
     #[test]
+    fn field_names_have_any_case_and_label_values_any_simple_type() {
+        let body = br#"{"Streams": [{"STREAM": {"a": 5, "b": true, "c": -1.5}, "Values": [["1", "x"]]}]}"#;
+        let labels =
+            [("a", "5"), ("b", "true"), ("c", "-1.5")].map(|(name, value)| (name.into(), value.into()));
+        let expected = PushedStream { labels: Ok(labels.into()), entries: vec![LogEntry::new(1, "x")] };
+        assert_eq!(read_loki_json(body, 10).expect("sound"), [expected]);
+    }
+
+    #[test]
     fn text_that_is_cut_in_a_character_costs_that_character_alone() {
         let check = |line: &[u8], expected: &str| {
             let body = [br#"{"streams": [{"stream": {}, "values": [["1", ""#, line, br#""]]}]}"#].concat();
@@ -209,7 +265,7 @@ mod tests {
             ("{} x".to_owned(), "trailing characters"),
             ("[]".to_owned(), "expected an object with \"streams\""),
             (r#"{"streams": {}}"#.to_owned(), "expected a list of streams"),
-            (r#"{"streams": [{"stream": {"a": 1}}]}"#.to_owned(), "expected a string"),
+            (r#"{"streams": [{"stream": {"a": []}}]}"#.to_owned(), "expected a string"),
             (in_values("[1, \"a\"]"), "expected a"),
             (in_values("[\"1\"]"), "an entry needs nanoseconds and a line"),
             (in_values("[\"1.5\", \"a\"]"), "\"1.5\" are no nanoseconds since 1970"),

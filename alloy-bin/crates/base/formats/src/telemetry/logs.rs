@@ -16,8 +16,8 @@ pub struct LogBatch {
     /// lines come from.
     pub lane: u64,
     /// The time at which the source read the lines, in nanoseconds since the Unix epoch. Components
-    /// use it as the current time. A batch that is read again after a crash has the same time, so
-    /// the result is the same.
+    /// use it as the current time. A batch of a file that is read again after a crash has the same
+    /// time, so the result is the same.
     pub taken_ns: i64,
     /// The origin of the lines, if other nodes may read them, too. Code that creates a new batch
     /// from these lines has to pass it on.

@@ -87,7 +87,8 @@ impl Page {
     }
 
     /// Writes one line of a family of any type: `counter`, `gauge`, `untyped`, ... The suffix
-    /// selects a part of a histogram.
+    /// selects a part of a histogram. Exporters take names from their input, so a line that is not
+    /// [valid](Page::is_valid) is left out: it would make the whole page unreadable.
     pub fn sample(
         &mut self,
         (name, suffix): (&str, &str),
@@ -95,7 +96,24 @@ impl Page {
         labels: &[(&str, &str)],
         value: f64,
     ) {
-        self.line(name, (kind, help), suffix, labels, value);
+        if Page::is_valid(name, labels) {
+            self.line(name, (kind, help), suffix, labels, value);
+        }
+    }
+
+    /// Returns true if the text format can have this series: all names are valid, and no label occurs twice.
+    pub fn is_valid<T: AsRef<str>>(name: &str, labels: &[(T, T)]) -> bool {
+        let is_name = |name: &str, other: u8| {
+            name.bytes().next().is_some_and(|first| !first.is_ascii_digit())
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_' || byte == other)
+        };
+        let is_label = |(at, (label, _)): (usize, &(T, T))| {
+            let label = label.as_ref();
+            is_name(label, b'_')
+                && label != "__name__"
+                && labels[..at].iter().all(|(other, _)| other.as_ref() != label)
+        };
+        is_name(name, b':') && labels.iter().enumerate().all(is_label)
     }
 
     /// Returns the page as text.
@@ -194,6 +212,21 @@ mod tests {
              # HELP y Others.\n# TYPE y gauge\ny{component_id=\"a\",k=\"v\"} 0.5\ny{component_id=\"b\\\"\\n\",k=\"v\"} 0.5\n\
              # HELP z Bare.\n# TYPE z gauge\nz 2\n"
         );
+    }
+
+    #[test]
+    fn a_sample_that_no_parser_would_read_costs_only_itself() {
+        let mut page = Page::default();
+        let wrong: [(&str, &[(&str, &str)]); 4] = [
+            ("t.a", &[]),
+            ("t", &[("a", "1"), ("a", "2")]),
+            ("t", &[("__name__", "x")]),
+            ("t", &[("1a", "")]),
+        ];
+        for (name, labels) in wrong.into_iter().chain([("a:b", &[][..])]) {
+            page.sample((name, ""), ("gauge", "Help."), labels, 1.0);
+        }
+        assert_eq!(page.render(), "# HELP a:b Help.\n# TYPE a:b gauge\na:b 1\n");
     }
 
     #[test]

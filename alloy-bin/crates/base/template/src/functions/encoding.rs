@@ -24,10 +24,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
         Ok(Value::Text(String::from_utf8_lossy(&bytes).into_owned()))
     }),
     plain("fromJson", 1, 1, |all| {
-        Ok(serde_json::from_str(text(all, 0)?).map_or(Value::Nil, |document| value(&document)))
+        Ok(alloy_formats::lenient_json(text(all, 0)?).map_or(Value::Nil, |document| value(&document)))
     }),
     plain("mustFromJson", 1, 1, |all| {
-        let read = serde_json::from_str(text(all, 0)?);
+        let read = alloy_formats::lenient_json(text(all, 0)?);
         read.map(|document| value(&document)).map_err(|error| format!("the text is no JSON: {error}"))
     }),
     plain("toJson", 1, 1, to_json),
