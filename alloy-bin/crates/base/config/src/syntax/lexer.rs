@@ -135,6 +135,12 @@ impl Lexer<'_> {
         let start = self.at;
         if self.rest().starts_with("//") {
             self.take_while(|c| c != '\n');
+            if self.at == self.text.len() && self.text[start..].trim_end().contains('\r') {
+                let opening = Span { end: start + 2, ..self.span(start) };
+                let message =
+                    "this comment takes the rest of the file, whose lines end with CR alone; use LF or CR LF";
+                self.out.diagnostics.error(opening, message);
+            }
         } else {
             match self.rest().find("*/") {
                 Some(length) => self.at += length + 2,
