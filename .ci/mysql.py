@@ -44,6 +44,8 @@ INSERT INTO heartbeat.heartbeat VALUES ('2026-12-23T17:00:00.001000', 5);
 # The replicas are never started.
 MARIADB = """
 GRANT SLAVE MONITOR ON *.* TO monitor@'127.0.0.1', encrypted@'127.0.0.1';
+INSTALL SONAME 'auth_ed25519';
+ALTER USER encrypted@'127.0.0.1' IDENTIFIED VIA ed25519 USING PASSWORD('secret') REQUIRE SSL;
 INSTALL SONAME 'query_response_time';
 SET GLOBAL query_response_time_stats = ON;
 SET GLOBAL gtid_slave_pos = '0-7-1234';

@@ -52,6 +52,8 @@ def linked_crates(metadata: Json) -> list[Json]:
         if (key := waiting.pop()) not in linked:
             linked.add(key)
             waiting += [one["pkg"] for one in nodes[key]["deps"] if any(kind["kind"] is None for kind in one["dep_kinds"])]
+    # The build copies the patterns of this crate into the agent.
+    linked |= {key for key, package in packages.items() if package["name"] == "grok"}
     return sorted((packages[key] for key in linked if packages[key]["source"]), key=lambda crate: (crate["name"], crate["version"]))
 
 

@@ -6,6 +6,7 @@ use regex::Regex;
 
 use crate::access::expected;
 use crate::context::{Context, Scene};
+use crate::grok::Grok;
 use crate::map::Map;
 use crate::problem::Fault;
 use crate::program::{Expression, Keys, Path};
@@ -24,6 +25,8 @@ pub(crate) struct Function {
     pub(crate) contexts: &'static [Context],
     /// Checks constant arguments when a statement is compiled.
     pub(crate) check: fn(&Call) -> Result<(), String>,
+    /// Replaces constant arguments with a form that is faster to use.
+    pub(crate) prepare: fn(&mut Call) -> Result<(), String>,
     pub(crate) run: Run,
     /// A function of one string, which can be an argument of other functions.
     pub(crate) of_text: Option<fn(&str) -> String>,
@@ -75,6 +78,7 @@ pub(crate) enum Argument {
     Missing,
     Value(Expression),
     Pattern(Regex),
+    Grok(Box<Grok>),
     Function(fn(&str) -> String),
 }
 
@@ -88,7 +92,15 @@ pub(crate) struct Call {
 
 /// Declares a function that all contexts have.
 pub(crate) const fn function(name: &'static str, parameters: &'static [Parameter], run: Run) -> Function {
-    Function { name, parameters, contexts: &Context::ALL, check: |_| Ok(()), run, of_text: None }
+    Function {
+        name,
+        parameters,
+        contexts: &Context::ALL,
+        check: |_| Ok(()),
+        prepare: |_| Ok(()),
+        run,
+        of_text: None,
+    }
 }
 
 /// Declares a parameter.

@@ -194,8 +194,9 @@ impl Compiler {
             return Err(Problem::new(invocation.at, message));
         }
         let arguments = self.arguments(function, invocation)?;
-        let call = Call { function, arguments, keys: self.keys(&invocation.keys)? };
+        let mut call = Call { function, arguments, keys: self.keys(&invocation.keys)? };
         (function.check)(&call)
+            .and_then(|()| (function.prepare)(&mut call))
             .map_err(|message| Problem::new(invocation.at, format!("{name}: {message}")))?;
         Ok(call)
     }
@@ -296,11 +297,10 @@ fn usage(function: &Function) -> String {
 }
 
 /// Functions of the Collector that are missing here.
-pub(crate) const MISSING: [&str; 19] = [
+pub(crate) const MISSING: [&str; 18] = [
     "CommunityID",
     "ConvertAttributesToElementsXML",
     "ConvertTextToElementsXML",
-    "ExtractGrokPatterns",
     "GetXML",
     "InsertXML",
     "ParseCEF",

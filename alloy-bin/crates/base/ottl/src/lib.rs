@@ -10,6 +10,7 @@
 //! | `compile.rs`, `infer.rs`, `paths.rs` | syntax tree -> program: paths, functions and constants get their meaning |
 //! | `program.rs`, `call.rs`, `compare.rs` | execution on one item |
 //! | `functions/` | the functions |
+//! | `grok.rs`, `aggregation.rs`, `histograms.rs` | Grok patterns; the joining of data points |
 //! | `message.rs`, `map.rs`, `value.rs` | messages that can be changed; the rest keeps its bytes |
 //! | `access.rs`, `fields.rs`, `metric.rs` | the fields that paths name |
 //! | `walk.rs`, `statements.rs` | execution on all items of a message |
@@ -32,6 +33,8 @@ mod context;
 mod fields;
 mod functions;
 mod glob;
+mod grok;
+mod histograms;
 mod infer;
 mod lexer;
 mod map;

@@ -291,6 +291,10 @@ impl Parser {
                 return Ok(list);
             }
             self.need(",", &format!("`,` or `{close}`"))?;
+            // Only a map may have a comma at its end.
+            if close == "}" && self.take(close) {
+                return Ok(list);
+            }
         }
     }
 

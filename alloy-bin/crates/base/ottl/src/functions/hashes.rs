@@ -38,6 +38,11 @@ pub(super) const ALL: &[Function] = &[
             other => return Err(expected("a string, bytes, a number or a bool", &other)),
         }))
     }),
+    function("Base64Decode", &[need("target", Wants::Text)], |call, scene| {
+        let text = call.text(0, scene)?.replace(['\r', '\n'], "");
+        let decoded = STANDARD.decode(text).map_err(|_| "the value is not encoded as base64")?;
+        Ok(Value::text(String::from_utf8_lossy(&decoded).into_owned()))
+    }),
     function("Base64Encode", &[need("target", Wants::Text), may("variant", Wants::Text)], |call, scene| {
         let text = call.text(0, scene)?;
         let variant = if call.has(1) { call.text(1, scene)? } else { "base64".into() };

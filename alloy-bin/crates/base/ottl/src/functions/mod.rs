@@ -8,11 +8,13 @@
 //! | `texts.rs`, `formatting.rs` | strings |
 //! | `hashes.rs` | hashes, base64, random IDs |
 //! | `parsing.rs` | JSON, CSV, keys with values, URLs, regular expressions |
+//! | `grok.rs` | Grok patterns |
 //! | `times.rs` | times and durations |
 //! | `spans.rs`, `metrics.rs` | functions of one signal |
 
 mod editors;
 mod formatting;
+mod grok;
 mod hashes;
 mod lists;
 mod metrics;
@@ -25,7 +27,7 @@ mod types;
 
 use crate::call::Function;
 
-const ALL: [&[Function]; 11] = [
+const ALL: [&[Function]; 12] = [
     editors::ALL,
     replacing::ALL,
     types::ALL,
@@ -34,6 +36,7 @@ const ALL: [&[Function]; 11] = [
     formatting::ALL,
     hashes::ALL,
     parsing::ALL,
+    grok::ALL,
     times::ALL,
     spans::ALL,
     metrics::ALL,

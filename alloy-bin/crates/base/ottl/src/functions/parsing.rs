@@ -22,7 +22,8 @@ const DELIMITERS: [Parameter; 2] =
 pub(super) const ALL: &[Function] = &[
     function("ParseJSON", &[TARGET], |call, scene| {
         let text = call.text(0, scene)?;
-        let json = serde_json::from_str(&text).map_err(|error| format!("the text is no JSON: {error}"))?;
+        let json =
+            alloy_formats::lenient_json(&text).map_err(|error| format!("the text is no JSON: {error}"))?;
         match from_json(json) {
             value @ (Value::Map(_) | Value::List(_)) => Ok(value),
             _ => Err("the JSON text is neither an object nor an array".into()),

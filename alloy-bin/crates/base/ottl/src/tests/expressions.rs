@@ -52,6 +52,10 @@ fn numbers_are_calculated_as_in_go() {
 #[test]
 fn functions_have_the_results_of_the_collector() {
     check(r#"Concat([name, 1, true, nil], "-")"#, "query-1-true-<nil>");
+    check(r#"Len({"a": 1, "b": 2,})"#, "2");
+    check(r#"Base64Decode("c2hvcA==")"#, "shop");
+    check(r#"ExtractGrokPatterns("id=7", "%{ID}", true, ["ID=id=%{INT:id:int}"])["id"]"#, "7");
+    check(r#"UnixSeconds(Time("2024-07-15 10:30:45 CEST", "%F %T %Z", "Europe/Berlin"))"#, "1721032245");
     check(r#"Split("a/b/c", "/")[1]"#, "b");
     check(r#"Split("a/b/c", "/")[3]"#, "error: index 3 is out of bounds");
     check(r#"Substring("abcdef", 1, 3)"#, "bcd");

@@ -269,3 +269,43 @@ fn an_empty_message_stays_one() {
         }
     }
 }
+
+#[test]
+fn histograms_with_the_same_buckets_are_added_up() {
+    let check = |kind: &str, points: &[&str], expected: &[&str]| {
+        let metric = |points: &[&str], attributes: &str| {
+            let points: Vec<String> = points.iter().map(|point| format!("{{{attributes}{point}}}")).collect();
+            message(
+                Signal::Metrics,
+                &format!(r#"{{"name":"h","{kind}":{{"dataPoints":[{}]}}}}"#, points.join(",")),
+            )
+        };
+        let batch = metric(points, r#""attributes":[{"key":"user","value":{"intValue":1}}],"#);
+        let (joined, faults) = execute(&batch, Context::Metric, &[r#"aggregate_on_attributes("sum", [])"#]);
+        let json =
+            |batch| serde_json::from_str::<serde_json::Value>(&alloy_otlp_core::otlp_to_json(batch)).unwrap();
+        let expected = metric(expected, "");
+        assert_eq!((json(&joined), faults), (json(&expected), Vec::new()));
+    };
+    let other_bounds = r#""count":1,"bucketCounts":[1,0],"explicitBounds":[2]"#;
+    check(
+        "histogram",
+        &[
+            r#""count":3,"sum":6,"min":1,"bucketCounts":[1,2],"explicitBounds":[1]"#,
+            other_bounds,
+            r#""count":4,"sum":1,"min":0.5,"bucketCounts":[4,0],"explicitBounds":[1],"exemplars":[{"asInt":1}]"#,
+        ],
+        &[
+            r#""count":7,"sum":7,"min":0.5,"bucketCounts":[5,2],"explicitBounds":[1],"exemplars":[{"asInt":1}]"#,
+            other_bounds,
+        ],
+    );
+    check(
+        "exponentialHistogram",
+        &[
+            r#""count":4,"scale":2,"zeroCount":1,"positive":{"offset":1,"bucketCounts":[1,2]}"#,
+            r#""count":9,"scale":2,"zeroCount":2,"positive":{"offset":-1,"bucketCounts":[3,0,4]}"#,
+        ],
+        &[r#""count":13,"scale":2,"zeroCount":3,"positive":{"offset":-1,"bucketCounts":[3,0,5,2]}"#],
+    );
+}
