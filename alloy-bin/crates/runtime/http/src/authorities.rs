@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -16,6 +16,7 @@ use rustls::{
 };
 use sha2::{Digest, Sha256};
 
+use super::version_1::Version1;
 use alloy_config::decode_text_lossy;
 
 /// A set of trusted certificates. A peer is accepted if one of them has signed its certificate, or
@@ -64,9 +65,10 @@ impl Authorities {
         self,
         provider: Arc<CryptoProvider>,
     ) -> anyhow::Result<Arc<dyn ServerCertVerifier>> {
-        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots), provider);
+        let (roots, algorithms) = (Arc::new(self.roots), provider.signature_verification_algorithms);
+        let chains = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider);
         let chains: Arc<dyn ServerCertVerifier> = chains.build().context("no usable CA certificates")?;
-        Ok(Arc::new(Verifier { chains, themselves: self.themselves }))
+        Ok(Arc::new(Verifier { chains, roots, algorithms, themselves: self.themselves }))
     }
 
     /// Returns a verifier for servers, which checks clients.
@@ -75,13 +77,14 @@ impl Authorities {
         provider: Arc<CryptoProvider>,
         needed: CertificateNeeded,
     ) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
-        let chains = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots), provider);
+        let (roots, algorithms) = (Arc::new(self.roots), provider.signature_verification_algorithms);
+        let chains = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider);
         let chains = match needed {
             CertificateNeeded::Always => chains,
             CertificateNeeded::IfGiven => chains.allow_unauthenticated(),
         };
         let chains = chains.build().context("no usable CA certificates")?;
-        Ok(Arc::new(Verifier { chains, themselves: self.themselves }))
+        Ok(Arc::new(Verifier { chains, roots, algorithms, themselves: self.themselves }))
     }
 }
 
@@ -128,10 +131,13 @@ impl Themselves {
     }
 }
 
-/// Accepts certificate chains that webpki accepts, and the trusted certificates themselves.
+/// Accepts certificate chains that webpki accepts, the trusted certificates themselves, and clients with a
+/// certificate of version 1.
 #[derive(Debug)]
 struct Verifier<V: ?Sized> {
     themselves: Themselves,
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
     chains: Arc<V>,
 }
 
@@ -189,6 +195,13 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if let Some(old) = Version1::parse(certificate) {
+            old.check_time(now)?;
+            if !self.themselves.0.contains(&digest(certificate)) {
+                old.check_issuer(&self.roots.roots, &self.algorithms)?;
+            }
+            return Ok(ClientCertVerified::assertion());
+        }
         self.chains.verify_client_cert(certificate, chain, now).or_else(|error| {
             self.themselves.find(certificate, &error).ok_or(error)?;
             Ok(ClientCertVerified::assertion())
@@ -201,7 +214,10 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signed)
+        match Version1::parse(certificate) {
+            Some(old) => old.verify_tls12_signature(message, signed, &self.algorithms),
+            None => self.chains.verify_tls12_signature(message, certificate, signed),
+        }
     }
 
     fn verify_tls13_signature(
@@ -210,7 +226,10 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signed)
+        match Version1::parse(certificate) {
+            Some(old) => old.verify_tls13_signature(message, signed, &self.algorithms),
+            None => self.chains.verify_tls13_signature(message, certificate, signed),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -14,10 +14,12 @@
 //! | `repeat.rs` | when a request is sent again because a kept connection was closed |
 //! | `sockets.rs` | requests that only read, without TLS: waiting connections take little memory |
 //! | `stream.rs` | one connection of any type |
+//! | `lenient.rs` | servers that Go's libraries tolerate: early answers, odd headers, no `close_notify` |
 //! | `names.rs` | the resolver for host names, with its own threads |
 //! | `parts.rs` | names, credentials and TLS for callers that open their connections themselves |
 //! | `tls.rs` | converts certificates and keys to a rustls configuration |
 //! | `authorities.rs` | the certificates of a `ca_file`, and the verification of peers; used by servers, too |
+//! | `version_1.rs` | certificates of X.509 version 1, which webpki cannot read |
 //! | `polled_url.rs` | a URL whose text is fetched repeatedly |
 //! | `in_memory.rs` | the metrics of the agent and its exporters, served without the network |
 //! | `watched.rs` | values that are built from files, and rebuilt when the files change |
@@ -33,6 +35,7 @@ mod credentials;
 mod failure;
 pub mod grpc;
 mod in_memory;
+mod lenient;
 mod names;
 mod oauth2;
 mod options;
@@ -44,6 +47,7 @@ mod sockets;
 mod stream;
 mod tls;
 mod transport;
+mod version_1;
 mod watched;
 
 pub use authorities::{Authorities, CertificateNeeded};
@@ -54,10 +58,11 @@ pub use in_memory::{
     IN_MEMORY_ADDRESS, InMemoryPage, OWN_PAGE, PageFuture, PageMaker, PageRequest, PageSource,
     in_memory_maker, in_memory_page, make_in_memory, serve_in_memory,
 };
+pub use lenient::{HEADERS_MAX, Lenient, http1_client};
 pub use options::{Credentials, HttpClientOptions, OAuth2Options, Text, TlsOptions, checked_url};
 pub use parts::{ClientParts, addresses};
 pub use polled_url::PolledUrl;
-pub use tls::{certificates, private_key};
+pub use tls::{certificates, own_certificate, private_key};
 
 #[cfg(test)]
 mod tests;

@@ -17,12 +17,12 @@ use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{Builder, Connection};
+use hyper::client::conn::http1::Connection;
 use hyper::rt::{Read, ReadBuf};
 
+use super::lenient::http1_client;
 use super::repeat::is_late;
 use super::stream::Stream;
-use super::transport::{HEAD_BYTES_MAX, HEADERS_MAX};
 use alloy_system::open_files;
 
 /// The time after which an unused socket is closed.
@@ -106,15 +106,7 @@ impl Sockets {
         mut request: Request<Full<Bytes>>,
     ) -> anyhow::Result<Response<Incoming>> {
         address(&mut request, stream.is_proxied())?;
-        let mut builder = Builder::new();
-        // Some devices and scripts write headers by hand. Go and curl accept these headers, too.
-        builder
-            .max_buf_size(HEAD_BYTES_MAX)
-            .max_headers(HEADERS_MAX)
-            .ignore_invalid_headers_in_responses(true)
-            .allow_spaces_after_header_name_in_responses(true)
-            .allow_obsolete_multiline_headers_in_responses(true);
-        let (mut sender, mut connection) = builder.handshake(stream).await?;
+        let (mut sender, mut connection) = http1_client().handshake(stream).await?;
         let response = {
             let mut response = pin!(sender.send_request(request));
             let mut is_open = true;

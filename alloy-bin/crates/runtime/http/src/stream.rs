@@ -7,7 +7,9 @@ use std::time::Instant;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, Take};
+use tokio::io::{AsyncReadExt, AsyncWrite, Take};
+
+use super::lenient::Lenient;
 
 /// The most bytes that one read returns. hyper doubles its buffer whenever a read has filled it,
 /// and keeps the buffer as long as the connection exists. The buffers have 8 and 16 KiB, and with
@@ -17,13 +19,15 @@ const READ_BYTES_MAX: u64 = (16 << 10) - 1;
 
 /// A connection of any type. A plain connection has no TLS state.
 pub(super) struct Stream {
-    io: TokioIo<Take<TokioIo<Box<dyn Io>>>>,
+    io: TokioIo<Take<Lenient<AnyIo>>>,
     is_proxied: bool,
 }
 
 /// The time at which the connection was opened, stored in the extensions of each response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Opened(pub(super) Instant);
+
+type AnyIo = TokioIo<Box<dyn Io>>;
 
 pub(super) trait Io: Read + Write + Connection + Send + Unpin {}
 
@@ -32,7 +36,10 @@ impl<T: Read + Write + Connection + Send + Unpin> Io for T {}
 impl Stream {
     pub(super) fn new(io: impl Io + 'static) -> Self {
         let io: Box<dyn Io> = Box::new(io);
-        Stream { io: TokioIo::new(TokioIo::new(io).take(READ_BYTES_MAX)), is_proxied: false }
+        Stream {
+            io: TokioIo::new(Lenient::for_requests(TokioIo::new(io)).take(READ_BYTES_MAX)),
+            is_proxied: false,
+        }
     }
 
     /// Wraps a connection to a proxy that gets requests with complete URLs.
@@ -45,15 +52,15 @@ impl Stream {
         self.is_proxied
     }
 
-    fn io(&mut self) -> Pin<&mut Box<dyn Io>> {
-        Pin::new(self.io.inner_mut().get_mut().inner_mut())
+    fn io(&mut self) -> Pin<&mut impl AsyncWrite> {
+        Pin::new(self.io.inner_mut().get_mut())
     }
 }
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
         let connected = Connected::new().proxy(self.is_proxied).extra(Opened(Instant::now()));
-        let is_http2 = self.io.inner().get_ref().inner().connected().is_negotiated_h2();
+        let is_http2 = self.io.inner().get_ref().inner().inner().connected().is_negotiated_h2();
         if is_http2 { connected.negotiated_h2() } else { connected }
     }
 }
@@ -87,7 +94,7 @@ impl Write for Stream {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.io.inner().get_ref().inner().is_write_vectored()
+        self.io.inner().get_ref().is_write_vectored()
     }
 
     fn poll_write_vectored(

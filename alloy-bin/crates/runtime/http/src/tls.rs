@@ -9,11 +9,13 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme, version};
 
 use super::authorities::Authorities;
 use super::options::{MinVersion, Text, TlsOptions};
 use super::parts::native_certificates;
+use super::version_1::Version1;
 use alloy_config::decode_text_lossy;
 
 impl TlsOptions {
@@ -89,9 +91,24 @@ pub(super) fn config(options: &TlsOptions, files: &[Vec<u8>]) -> anyhow::Result<
     };
     let chain = certificates(&certificate).with_context(|| place.clone())?;
     let key = private_key(&key_pem).with_context(|| key_place.clone())?;
-    builder
-        .with_client_auth_cert(chain, key)
-        .with_context(|| format!("{place} and {key_place} do not fit together"))
+    let own = own_certificate(chain, key)
+        .with_context(|| format!("{place} and {key_place} do not fit together"))?;
+    Ok(builder.with_client_cert_resolver(own))
+}
+
+/// Returns the certificate that a server or a client shows, if the key belongs to it. It may have version 1, which
+/// `openssl x509 -req` writes.
+pub fn own_certificate(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<Arc<SingleCertAndKey>, rustls::Error> {
+    let own = CertifiedKey::new(chain, aws_lc_rs::sign::any_supported_type(&key)?);
+    match Version1::parse(own.end_entity_cert()?) {
+        Some(old) if own.key.public_key().is_some_and(|key| key.as_ref() == old.key_info) => {}
+        Some(_) => return Err(rustls::InconsistentKeys::KeyMismatch.into()),
+        None => own.keys_match()?,
+    }
+    Ok(Arc::new(own.into()))
 }
 
 /// Returns the certificates of the authorities that [`config`] trusts. Those that cannot be read are

@@ -26,6 +26,7 @@ use tokio::net::UnixStream;
 use tower_service::Service;
 
 use super::in_memory;
+use super::lenient::{HEAD_BYTES_MAX, HEADERS_MAX};
 use super::names::Resolver;
 use super::options::{ConnectionOptions, ProxyOptions};
 use super::repeat::{REPEATS_MAX, Repeat};
@@ -34,11 +35,6 @@ use super::stream::Stream;
 use super::tls;
 use super::watched::Watched;
 
-/// The maximum size of a response's head, for HTTP/1 and HTTP/2. Only a connection that receives
-/// such a head uses this memory.
-pub(super) const HEAD_BYTES_MAX: usize = 1 << 20;
-/// The most headers of a response. hyper allocates 64 bytes for each of them while it reads a response.
-pub(super) const HEADERS_MAX: usize = 1000;
 /// The idle connections that are kept for one host: one for each lane of an endpoint, and OTLP has
 /// the most lanes. A scrape target gets only one request at a time.
 const IDLE_CONNECTIONS: usize = REPEATS_MAX as usize;

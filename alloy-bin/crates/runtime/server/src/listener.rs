@@ -220,7 +220,11 @@ async fn answer(
     stop: CancellationToken,
 ) {
     let mut builder = hyper::server::conn::http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(idle).max_buf_size(64 << 10);
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(idle)
+        .max_buf_size(64 << 10)
+        .max_headers(alloy_http::HEADERS_MAX);
     let connection = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     let mut connection = std::pin::pin!(connection);
     // An error here is caused by the client: a broken connection, or a request that is not HTTP.

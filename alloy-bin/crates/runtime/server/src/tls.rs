@@ -8,7 +8,7 @@ use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
 use super::settings::{ClientAuth, Pem, TlsBlock, Version};
-use alloy_http::{Authorities, CertificateNeeded, certificates, private_key};
+use alloy_http::{Authorities, CertificateNeeded, certificates, own_certificate, private_key};
 
 /// Returns the names of the cipher suites in the IANA registry, which Go uses, too.
 pub(super) fn cipher_suites() -> Vec<String> {
@@ -125,9 +125,8 @@ fn configure(block: &TlsBlock, protocols: &[Vec<u8>], material: &Material) -> an
                 .with_client_cert_verifier(authorities.client_verifier(provider, needed).with_context(what)?)
         }
     };
-    let mut config = builder
-        .with_single_cert(chain, key)
-        .with_context(|| of(&block.certificate, "certificate and key"))?;
+    let own = own_certificate(chain, key).with_context(|| of(&block.certificate, "certificate and key"))?;
+    let mut config = builder.with_cert_resolver(own);
     config.alpn_protocols = protocols.to_vec();
     Ok(config)
 }

@@ -159,6 +159,7 @@ async fn talk<F>(
         .timer(TokioTimer::new())
         .header_read_timeout(manners.header_timeout)
         .keep_alive(manners.keeps_alive)
+        .max_headers(alloy_http::HEADERS_MAX)
         .max_buf_size(HEADER_BYTES_MAX as usize);
     builder
         .http2()

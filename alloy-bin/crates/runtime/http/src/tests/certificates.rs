@@ -84,3 +84,94 @@ async fn an_unreadable_certificate_among_authorities_is_left_out() {
     let error = options(&format!("tls_config {{\nca_pem = {}\n}}", raw(&no_certificate))).unwrap_err();
     assert!(error.contains("has no certificate that can be used; number 1: "), "{error}");
 }
+
+/// Returns a DER element.
+fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    let length = match u16::try_from(content.len()).unwrap().to_be_bytes() {
+        [0, low @ 0..=0x7f] => vec![low],
+        [0, low] => vec![0x81, low],
+        [high, low] => vec![0x82, high, low],
+    };
+    [vec![tag], length, content].concat()
+}
+
+/// Creates a certificate of version 1 for `key`. `issuer` signs it under the name that rcgen gives to authorities.
+fn of_version_1(key: &KeyPair, issuer: &KeyPair, not_after: &[u8]) -> CertificateDer<'static> {
+    use rcgen::{PublicKeyData, SigningKey};
+    let ecdsa_with_sha256 = der(0x30, &[&der(0x06, &[b"\x2a\x86\x48\xce\x3d\x04\x03\x02"])]);
+    let common_name = der(0x30, &[&der(0x06, &[b"\x55\x04\x03"]), &der(0x0c, &[b"rcgen self signed cert"])]);
+    let name = der(0x30, &[&der(0x31, &[&common_name])]);
+    let validity = der(0x30, &[&der(0x17, &[b"200101000000Z"]), &der(0x18, &[not_after])]);
+    let (serial, key_info) = (der(0x02, &[&[1]]), key.subject_public_key_info());
+    let signed = der(0x30, &[&serial, &ecdsa_with_sha256, &name, &validity, &name, &key_info]);
+    let signature = der(0x03, &[&[0], &issuer.sign(&signed).unwrap()]);
+    der(0x30, &[&signed, &ecdsa_with_sha256, &signature]).into()
+}
+
+#[tokio::test]
+async fn certificates_of_version_1_serve_and_identify_clients() {
+    let (authority, authority_key) = self_signed(|_| {});
+    let (key, stranger) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let private = |key: &KeyPair| private_key(key.serialize_pem().as_bytes()).unwrap();
+    let valid = of_version_1(&key, &authority_key, b"29990101000000Z");
+    own_certificate(vec![valid.clone()], private(&stranger)).unwrap_err();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let clients = Authorities::read(authority.as_bytes()).unwrap();
+    let clients = clients.client_verifier(provider.clone(), CertificateNeeded::Always).unwrap();
+    for version in rustls::ALL_VERSIONS {
+        let builder = rustls::ServerConfig::builder_with_provider(provider.clone());
+        let builder =
+            builder.with_protocol_versions(&[version]).unwrap().with_client_cert_verifier(clients.clone());
+        let server = builder.with_cert_resolver(own_certificate(vec![valid.clone()], private(&key)).unwrap());
+        let server = tokio_rustls::TlsAcceptor::from(Arc::new(server));
+        let accepts = async |certificate: CertificateDer<'static>, key: &KeyPair| {
+            let any_server = TlsOptions { insecure_skip_verify: true, ..TlsOptions::default() };
+            let mut config = crate::tls::config(&any_server, &[]).unwrap();
+            let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&private(key)).unwrap();
+            config.client_auth_cert_resolver =
+                Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![certificate], key)));
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let client =
+                tokio_rustls::TlsConnector::from(Arc::new(config)).connect("a".try_into().unwrap(), near);
+            tokio::join!(server.accept(far), client).0.is_ok()
+        };
+        assert!(accepts(valid.clone(), &key).await);
+        assert!(!accepts(valid.clone(), &stranger).await, "the client has another key");
+        assert!(!accepts(of_version_1(&key, &stranger, b"29990101000000Z"), &key).await, "another issuer");
+        assert!(
+            !accepts(of_version_1(&key, &authority_key, b"20210101000000Z"), &key).await,
+            "it has expired"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_answer_may_come_early_and_end_without_close_notify() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let (pem, key) = self_signed(|_| {});
+    let (chain, key) =
+        (certificates(pem.as_bytes()).unwrap(), private_key(key.serialize_pem().as_bytes()).unwrap());
+    let config = server_builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = parse_url(&format!("https://localhost:{}/", listener.local_addr().unwrap().port())).unwrap();
+    for (length, is_whole) in [("", true), ("Content-Length: 9\r\n", false)] {
+        let serve = async {
+            let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+            stream.write_all(format!("HTTP/1.0 200 OK\r\n{length}\r\nup 1").as_bytes()).await.unwrap();
+            stream.flush().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                request.push(stream.read_u8().await.unwrap());
+            }
+        };
+        let client = with_ca(&pem);
+        let ask = async {
+            let response =
+                client.send(http::Request::get(url.clone()).body(bytes::Bytes::new()).unwrap()).await;
+            http_body_util::BodyExt::collect(response.unwrap().into_body()).await.map(|body| body.to_bytes())
+        };
+        assert_eq!(tokio::join!(serve, ask).1.ok(), is_whole.then(|| "up 1".into()));
+    }
+}
