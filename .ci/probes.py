@@ -20,6 +20,10 @@ CERTIFICATE = FOLDER / "cert.pem"
 ANSWERS: dict[str, tuple[int, bytes, dict[str, str]]] = {
     "/redirect": (302, b"", {"Location": "/page"}), "/loop": (302, b"", {"Location": "/loop"}),
     "/login": (302, b"", {"Location": "/members", "Set-Cookie": "session=1; Path=/"}),
+    "/sets": (302, b"", {"Location": "/needs?Cookie=own%3D1&Cookie=route%3D2", "Set-Cookie": "route=2"}),
+    "/private": (302, b"", {"Location": "/needs?Host=shop.test#http://shop.test/private"}),
+    "http://localhost:8080/proxied": (200, b"by name", {}),
+    "/app": (302, b"", {"Location": "myapp://open"}), "/many": (200, b"", {f"X-{number}": "1" for number in range(120)}),
     "/page": (200, b"hello world\n", {"Last-Modified": "Wed, 21 Oct 2015 07:28:00 GMT", "X-Kind": "page"}),
 }
 
@@ -36,6 +40,10 @@ class Site(Quiet):
             self.wfile.write(b"5\r\nhello\r\n0\r\n\r\n")
         elif self.path == "/members":
             self.answer(200 if "session=1" in self.headers.get("Cookie", "") else 403, b"welcome")
+        elif self.path.startswith("/needs?"):
+            # The names of the headers must have exactly this case.
+            wanted = urllib.parse.parse_qsl(self.path.partition("?")[2])
+            self.answer(200 if all(part in dict(self.headers.items()).get(name, "") for name, part in wanted) else 400, b"checked")
         elif self.path == "/secret":
             self.answer(200 if self.headers.get("Authorization") == "Basic bWU6cGFzcw==" else 401, b"secret")
         else:
@@ -69,8 +77,14 @@ http {preferred_ip_protocol: ip4} -> http://127.0.0.1:WEB/page http://127.0.0.1:
  http://127.0.0.1:WEB/chunks http://127.0.0.1:WEB/none localhost:WEB/page http://127.0.0.1:CLOSED/ http://name.invalid/
 http_ip6 {} -> localhost:WEB/page
 http_no_ip6 {ip_protocol_fallback: false} -> http://127.0.0.1:WEB/page
-http_stays {follow_redirects: false, valid_status_codes: [302]} -> http://127.0.0.1:WEB/redirect
+http_stays {follow_redirects: false, valid_status_codes: [302]} -> http://127.0.0.1:WEB/redirect http://127.0.0.1:WEB/app
 http_post {method: POST, body: '{}', headers: {Content-Type: application/json}} -> http://127.0.0.1:WEB/page
+http_details {headers: {Cookie: own=1, Host: shop.test}} -> http://me:pass@127.0.0.1:WEB/secret http://127.0.0.1:WEB/sets http://127.0.0.1:WEB/private \
+ http://127.0.0.1:WEB/many
+http_empty_post {method: POST} -> http://127.0.0.1:WEB/needs?Content-Length=0
+http_upgrade {headers: {Connection: Upgrade, Upgrade: websocket}} -> http://127.0.0.1:WEB/needs?Connection=Upgrade
+http_host_port {headers: {Host: 'localhost:8443'}, tls_config: {insecure_skip_verify: true}} -> https://127.0.0.1:SECURE/page
+http_proxy {proxy_url: 'http://127.0.0.1:8080', preferred_ip_protocol: ip4} -> http://localhost:WEB/proxied
 http_text {fail_if_body_not_matches_regexp: ['hello\s+world']} -> http://127.0.0.1:WEB/page
 http_wrong_text {fail_if_body_matches_regexp: ['^hello']} -> http://127.0.0.1:WEB/page
 http_header {fail_if_header_not_matches: [{header: X-Kind, regexp: '^pa'}]} -> http://127.0.0.1:WEB/page
@@ -86,12 +100,16 @@ tcp {} -> 127.0.0.1:WEB 127.0.0.1:CLOSED localhost
 tcp_tls {tls: true, tls_config: {ca_file: ca.pem}} -> localhost:SECURE
 tcp_mail {query_response: [{expect: '^220 ([^ ]+) ESMTP (.+)$'}, {send: "EHLO prober\r"}, {expect: '^250-STARTTLS'}, {send: "STARTTLS\r"}, \
  {expect: '^220'}, {starttls: true}], tls_config: {ca_file: ca.pem}} -> localhost:MAIL
+tcp_binary {query_response: [{send: !!binary /wpFSExP}, {expect: '^250 HELP'}]} -> localhost:MAIL
 tcp_other_mail {query_response: [{expect: '^SSH'}]} -> localhost:MAIL
 dns_a {query_name: www.example.test, query_type: A, validate_answer_rrs: {fail_if_not_matches_regexp: ["\t192\\.0\\.2\\.1$"]}} -> 127.0.0.1:DNS
 dns_tcp {query_name: www.example.test, query_type: A, transport_protocol: tcp} -> 127.0.0.1:DNS
 dns_mx {query_name: example.test, query_type: MX, validate_answer_rrs: {fail_if_none_matches_regexp: ["\tMX\t50 mail.example.test.$"]}} -> 127.0.0.1:DNS
 dns_txt {query_name: example.test, query_type: TXT, validate_answer_rrs: {fail_if_not_matches_regexp: ['"v=spf1" "a b"$']}} -> 127.0.0.1:DNS
 dns_srv {query_name: _ldap._tcp.example.test, query_type: SRV, validate_answer_rrs: {fail_if_matches_regexp: ["SRV\t1 2 389 "]}} -> 127.0.0.1:DNS
+dns_ds {query_name: ds.example.test, query_type: DS, validate_answer_rrs: {fail_if_not_matches_regexp: ["\tDS\t258 8 2 ABCD$"]}} -> 127.0.0.1:DNS
+dns_key {query_name: key.example.test, query_type: DNSKEY, validate_answer_rrs: {fail_if_not_matches_regexp: ["\t257 3 8 q80=$"]}} -> 127.0.0.1:DNS
+dns_idn {query_name: xn--bcher-kva.www.example.test, query_type: A, validate_answer_rrs: {fail_if_not_matches_regexp: ['^xn--']}} -> 127.0.0.1:DNS
 dns_soa {query_name: zone.test, query_type: SOA} -> 127.0.0.2:DNS
 dns_none {query_name: none.example.test, query_type: A} -> 127.0.0.1:DNS
 dns_none_is_right {query_name: none.example.test, query_type: A, valid_rcodes: [NXDOMAIN, REFUSED]} -> 127.0.0.1:DNS
@@ -118,6 +136,7 @@ def test() -> None:
     threading.Thread(target=socketserver.ThreadingTCPServer(("127.0.0.1", PORTS["MAIL"]), Greeter).serve_forever, daemon=True).start()
     dns = dnsmasq("--listen-address=127.0.0.1,127.0.0.2", "--bind-interfaces", "--local=/test/", "--address=/www.example.test/192.0.2.1",
                   "--mx-host=example.test,mail.example.test,50", "--txt-record=example.test,v=spf1,a b",
+                  "--dns-rr=ds.example.test,43,01020802abcd", "--dns-rr=key.example.test,48,01010308abcd",
                   "--srv-host=_ldap._tcp.example.test,ldap.example.test,389,1,2", "--auth-server=ns.zone.test,127.0.0.2", "--auth-zone=zone.test")
     # The same program is a server in Go that speaks HTTP/2.
     newer = Program("newer", [*BLACKBOX, f"--web.listen-address=127.0.0.1:{PORTS['NEWER']}", "--web.config.file=web.yml"], ready=str(FOLDER))

@@ -38,8 +38,9 @@ impl Cookies {
         }
     }
 
-    /// Returns the header for a request to this URL.
-    pub(super) fn of(&self, url: &Url) -> Option<HeaderValue> {
+    /// Returns the header for a request to this URL, or `None` if no cookie is for it. The `configured` cookies stay, unless
+    /// the server has replaced them.
+    pub(super) fn added_to(&self, url: &Url, configured: Option<&HeaderValue>) -> Option<HeaderValue> {
         let host = url.host_str()?;
         let fits = |cookie: &&Cookie| {
             let is_below = || host.strip_suffix(&cookie.domain).is_some_and(|start| start.ends_with('.'));
@@ -52,7 +53,14 @@ impl Cookies {
         };
         let pairs: Vec<String> =
             self.0.iter().filter(fits).map(|cookie| format!("{}={}", cookie.name, cookie.value)).collect();
-        if pairs.is_empty() { None } else { HeaderValue::from_str(&pairs.join("; ")).ok() }
+        let is_replaced = |pair: &&str| {
+            self.0.iter().filter(fits).any(|cookie| pair.split('=').next() == Some(&cookie.name))
+        };
+        let configured = configured.and_then(|header| header.to_str().ok()).unwrap_or_default();
+        let configured =
+            configured.split(';').map(str::trim).filter(|pair| !pair.is_empty() && !is_replaced(pair));
+        let all: Vec<&str> = configured.chain(pairs.iter().map(String::as_str)).collect();
+        if pairs.is_empty() { None } else { HeaderValue::from_str(&all.join("; ")).ok() }
     }
 }
 
@@ -113,7 +121,7 @@ mod tests {
         }
         cookies.keep(&url("http://www.example.com/login/start"), &headers);
         let check = |to: &str, expected: Option<&str>| {
-            let sent = cookies.of(&url(to));
+            let sent = cookies.added_to(&url(to), None);
             assert_eq!(sent.as_ref().map(|value| value.to_str().unwrap()), expected, "{to}");
         };
         check("http://www.example.com/", Some("session=1; all=2"));
@@ -121,6 +129,8 @@ mod tests {
         check("https://www.example.com/logins", Some("session=1; all=2; hidden=3"));
         check("http://example.com/", Some("all=2"));
         check("http://other.com/", None);
+        let configured = HeaderValue::from_static("own=0; all=old");
+        assert_eq!(cookies.added_to(&url("http://example.com/"), Some(&configured)).unwrap(), "own=0; all=2");
         check("http://notexample.com/", None);
     }
 }

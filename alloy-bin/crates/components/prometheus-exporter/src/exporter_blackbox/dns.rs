@@ -7,6 +7,8 @@ use std::time::Instant;
 use alloy_go_compat::address::host_and_port;
 use alloy_http::ClientParts;
 use anyhow::{Context, anyhow, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query};
 use hickory_resolver::proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use regex::Regex;
@@ -248,17 +250,47 @@ fn text(record: &Record) -> String {
     };
     let data = match &record.data {
         RData::TXT(txt) => txt.txt_data.iter().map(|part| quoted(part)).collect::<Vec<_>>().join(" "),
-        RData::MX(mx) => format!("{} {}", mx.preference, mx.exchange),
-        RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, srv.target),
+        RData::MX(mx) => format!("{} {}", mx.preference, mx.exchange.to_ascii()),
+        RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, srv.target.to_ascii()),
         RData::SOA(soa) => format!(
             "{} {} {} {} {} {} {}",
-            soa.mname, soa.rname, soa.serial, soa.refresh, soa.retry, soa.expire, soa.minimum
+            soa.mname.to_ascii(),
+            soa.rname.to_ascii(),
+            soa.serial,
+            soa.refresh,
+            soa.retry,
+            soa.expire,
+            soa.minimum
         ),
         RData::CAA(caa) => {
             let flags = u8::from(caa.issuer_critical) << 7 | caa.reserved_flags;
             format!("{flags} {} {}", caa.tag, quoted(&caa.value))
         }
+        RData::CNAME(name) => name.to_ascii(),
+        RData::NS(name) => name.to_ascii(),
+        RData::PTR(name) => name.to_ascii(),
+        // Both begin with a number of two bytes, and two numbers of one byte.
+        RData::Unknown { code, rdata } => match (code, &rdata.anything[..]) {
+            (RecordType::DS | RecordType::CDS, [high, low, algorithm, kind, digest @ ..]) => {
+                let digest = alloy_formats::hex(digest).to_ascii_uppercase();
+                format!("{} {algorithm} {kind} {digest}", u16::from_be_bytes([*high, *low]))
+            }
+            (RecordType::DNSKEY | RecordType::CDNSKEY, [high, low, protocol, algorithm, key @ ..]) => {
+                format!(
+                    "{} {protocol} {algorithm} {}",
+                    u16::from_be_bytes([*high, *low]),
+                    STANDARD.encode(key)
+                )
+            }
+            _ => record.data.to_string(),
+        },
         other => other.to_string(),
     };
-    format!("{}\t{}\t{}\t{}\t{data}", record.name, record.ttl, record.dns_class, record.record_type())
+    format!(
+        "{}\t{}\t{}\t{}\t{data}",
+        record.name.to_ascii(),
+        record.ttl,
+        record.dns_class,
+        record.record_type()
+    )
 }

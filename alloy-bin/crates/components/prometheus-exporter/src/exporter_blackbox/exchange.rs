@@ -3,13 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
 
-use alloy_http::{ClientParts, addresses};
+use alloy_http::{ClientParts, Lenient, addresses, http1_client};
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::{Empty, Full};
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio_util::task::AbortOnDropHandle;
@@ -54,7 +54,7 @@ impl Visit {
     ) -> anyhow::Result<Answer> {
         let mut begun = Instant::now();
         let is_secure = self.url.scheme() == "https";
-        let uri: Uri = self.url.as_str().parse().context("the URL")?;
+        let uri: Uri = self.url.origin().ascii_serialization().parse().context("the URL")?;
         let proxy = parts.proxy(&uri);
         let (by_host, by_port) = match &proxy {
             Some((proxy, _)) => {
@@ -117,17 +117,22 @@ impl Visit {
         };
         let uri = match proxy {
             _ if is_http2 => format!("https://{}{path}", self.host),
-            Some(_) => format!("http://{}{path}", self.authority()),
+            Some(_) => format!("http://{}{path}", self.host),
             None => path,
         };
+        let needs_length =
+            self.body.is_empty() && [Method::POST, Method::PUT, Method::PATCH].contains(&self.method);
         let mut request = Request::new(Full::new(self.body));
         *request.method_mut() = self.method;
         *request.uri_mut() = uri.parse().context("the URL")?;
         *request.headers_mut() = self.headers;
+        if needs_length {
+            request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(0));
+        }
         if !is_http2 {
             let host = HeaderValue::from_str(&self.host).context("the header Host")?;
             request.headers_mut().insert(header::HOST, host);
-            request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            request.headers_mut().entry(header::CONNECTION).or_insert(HeaderValue::from_static("close"));
         }
         if let Some(password) = proxy.and_then(Intercept::basic_auth) {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, password.clone());
@@ -154,7 +159,7 @@ async fn exchange(
     request: Request<Full<Bytes>>,
     is_http2: bool,
 ) -> anyhow::Result<(Response<Incoming>, AbortOnDropHandle<()>)> {
-    let io = TokioIo::new(stream);
+    let io = TokioIo::new(Lenient::for_requests(stream));
     if is_http2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(io).await?;
@@ -162,12 +167,8 @@ async fn exchange(
         let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
         return Ok((sender.send_request(request).await.context("no answer")?, connection));
     }
-    let (mut sender, connection) = http1::Builder::new()
-        .ignore_invalid_headers_in_responses(true)
-        .allow_spaces_after_header_name_in_responses(true)
-        .allow_obsolete_multiline_headers_in_responses(true)
-        .handshake(io)
-        .await?;
+    // Some servers compare the names of headers exactly, and know them only as Go writes them.
+    let (mut sender, connection) = http1_client().title_case_headers(true).handshake(io).await?;
     let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
     Ok((sender.send_request(request).await.context("no answer")?, connection))
 }
@@ -180,7 +181,7 @@ async fn tunnel(
     headers: &HeaderMap,
 ) -> anyhow::Result<Box<dyn Stream>> {
     ensure!(proxy.uri().scheme_str() == Some("http"), "probes use only proxies with http:// here");
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = http1_client().handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move { drop(connection.with_upgrades().await) });
     let mut request = Request::new(Empty::<Bytes>::new());
     *request.method_mut() = Method::CONNECT;

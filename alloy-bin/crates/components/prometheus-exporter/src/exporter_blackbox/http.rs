@@ -2,8 +2,11 @@
 
 use std::time::Instant;
 
+use alloy_go_compat::address::host_and_port;
 use alloy_http::ClientParts;
 use anyhow::{Context, anyhow, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
@@ -70,8 +73,8 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
     } else {
         format!("http://{target}")
     };
-    let url = Url::parse(&url).with_context(|| format!("{target:?} is not a URL"))?;
-    let name = url.host_str().with_context(|| format!("{target:?} has no host"))?;
+    let mut url = Url::parse(&url).with_context(|| format!("{target:?} is not a URL"))?;
+    let name = url.host_str().with_context(|| format!("{target:?} has no host"))?.to_owned();
     let mut headers = HeaderMap::new();
     headers.insert(header::USER_AGENT, HeaderValue::from_static(USER_AGENT));
     let mut host = hostname.map(str::to_owned);
@@ -83,7 +86,11 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
             headers.insert(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_str(value)?);
         }
     }
-    let server_name = host.clone().unwrap_or_else(|| name.to_owned());
+    if let Some(authorization) = take_credentials(&mut url) {
+        headers.entry(header::AUTHORIZATION).or_insert(authorization);
+    }
+    let server_name =
+        host.as_deref().map_or(name, |host| host_and_port(host).map_or(host, |(name, _)| name).to_owned());
     let host = host.unwrap_or_else(|| authority(&url));
     let body = match &http.body_file {
         Some(path) => {
@@ -95,6 +102,19 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
     let method = http.method.as_deref().filter(|method| !method.is_empty()).unwrap_or("GET");
     let method = Method::from_bytes(method.as_bytes())?;
     Ok(Visit { address: None, host, server_name, method, headers, body, url })
+}
+
+/// Removes `user:password@` from the URL, and returns it as a header.
+fn take_credentials(url: &mut Url) -> Option<HeaderValue> {
+    if url.username().is_empty() && url.password().is_none() {
+        return None;
+    }
+    let pair = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+    url.set_password(None).and_then(|()| url.set_username("")).ok()?;
+    let pair: Vec<u8> = percent_encoding::percent_decode_str(&pair).collect();
+    let mut value = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(pair))).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 /// Returns the host with the port, unless it is the scheme's own.
@@ -119,7 +139,7 @@ async fn follow(
         let (headers, body) = (visit.headers.clone(), visit.body.clone());
         let (address, host, server_name) = (visit.address, visit.host.clone(), visit.server_name.clone());
         let is_trusted = url.host_str() == first.host_str();
-        if let Some(cookies) = cookies.of(&url) {
+        if let Some(cookies) = cookies.added_to(&url, visit.headers.get(header::COOKIE)) {
             visit.headers.insert(header::COOKIE, cookies);
         }
         let authorization = if is_trusted { parts.authorization().await? } else { None };
@@ -140,6 +160,7 @@ async fn follow(
             figures.set(REDIRECTS, (redirects + 1) as f64);
             return Ok((method, answer));
         }
+        ensure!(matches!(to.scheme(), "http" | "https"), "a redirect leads to the scheme {:?}", to.scheme());
         let keeps = matches!(answer.response.status().as_u16(), 307 | 308);
         let method = if keeps || method == Method::HEAD { method } else { Method::GET };
         let body = if keeps { body } else { Bytes::new() };
@@ -161,8 +182,8 @@ fn location(from: &Url, response: &Response<Incoming>) -> anyhow::Result<Option<
     let Some(location) = response.headers().get(header::LOCATION) else { return Ok(None) };
     let location = String::from_utf8_lossy(location.as_bytes());
     let to = from.join(&location).with_context(|| format!("a redirect leads to {location:?}"))?;
-    ensure!(matches!(to.scheme(), "http" | "https"), "a redirect leads to {location:?}");
-    let is_relative = !location.contains("://") && !location.starts_with("//");
+    let is_relative =
+        Url::parse(&location).is_err() && !location.starts_with("//") && to.origin() == from.origin();
     Ok(Some((to, is_relative)))
 }
 

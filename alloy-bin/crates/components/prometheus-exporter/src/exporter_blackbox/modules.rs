@@ -45,7 +45,9 @@ pub(super) fn parse(text: &str) -> Result<Modules, String> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(format!("is larger than {TEXT_BYTES_MAX} bytes"));
     }
-    let file: Option<File> = alloy_config::from_yaml(text)?;
+    // The YAML reader cannot read a field as either text or bytes, so bytes get a field of their own.
+    let binary = Regex::new(r"\bsend(\s*:\s*!!binary)").expect("it is valid");
+    let file: Option<File> = alloy_config::from_yaml(&binary.replace_all(text, "send_binary$1"))?;
     let modules = file.and_then(|file| file.modules).unwrap_or_default();
     modules
         .into_iter()
@@ -269,6 +271,8 @@ pub(super) struct TcpProbe {
 pub(super) struct QueryResponse {
     pub(super) expect: Option<Pattern>,
     pub(super) send: Option<String>,
+    /// The value of `send` if it has the tag `!!binary`; see [`parse`].
+    pub(super) send_binary: Option<Vec<u8>>,
     pub(super) starttls: Option<bool>,
 }
 

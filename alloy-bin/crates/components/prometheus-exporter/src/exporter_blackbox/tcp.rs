@@ -2,7 +2,7 @@
 
 use alloy_go_compat::address::host_and_port;
 use alloy_go_compat::regex::expand;
-use alloy_http::ClientParts;
+use alloy_http::{ClientParts, Lenient};
 use anyhow::{Context, bail};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
@@ -27,12 +27,17 @@ pub(super) async fn probe(
     let stream = connection::tcp((ip, port).into(), tcp.source_ip_address).await?;
     let host = hostname.unwrap_or(host);
     let mut stream: BufReader<Box<dyn Stream>> = if tcp.tls == Some(true) {
-        BufReader::new(Box::new(connection::tls(stream, parts, host, &[], figures).await?))
+        BufReader::new(Box::new(Lenient::new(connection::tls(stream, parts, host, &[], figures).await?)))
     } else {
         BufReader::new(Box::new(stream))
     };
     for step in tcp.query_response.iter().flatten() {
-        let mut send = step.send.clone().unwrap_or_default();
+        let mut send = step
+            .send
+            .clone()
+            .map(String::into_bytes)
+            .or_else(|| step.send_binary.clone())
+            .unwrap_or_default();
         if let Some(Pattern(expected)) = &step.expect {
             let found = loop {
                 let Some(line) = line(&mut stream).await? else {
@@ -40,20 +45,25 @@ pub(super) async fn probe(
                     bail!("no line matches {expected}");
                 };
                 if let Some(found) = expected.captures(&line) {
-                    break expand(&found, &send);
+                    // Groups can only be named in the parts that are text.
+                    let part = |part: std::str::Utf8Chunk<'_>| {
+                        [expand(&found, part.valid()).as_bytes(), part.invalid()].concat()
+                    };
+                    break send.utf8_chunks().flat_map(part).collect();
                 }
             };
             figures.set(FAILED_DUE_TO_REGEX, 0.0);
             send = found;
         }
         if !send.is_empty() {
-            stream.write_all(format!("{send}\n").as_bytes()).await.context("cannot send")?;
+            send.push(b'\n');
+            stream.write_all(&send).await.context("cannot send")?;
             stream.flush().await.context("cannot send")?;
         }
         if step.starttls == Some(true) {
             // Bytes that came too early were not encrypted, so they do not count.
             let encrypted = connection::tls(stream.into_inner(), parts, host, &[], figures).await?;
-            stream = BufReader::new(Box::new(encrypted));
+            stream = BufReader::new(Box::new(Lenient::new(encrypted)));
         }
     }
     Ok(())

@@ -95,3 +95,20 @@ fn a_collector_that_fails_costs_nothing_but_itself() {
         assert!(page.lines().any(|other| other == line), "{line} is missing\n{page}");
     }
 }
+
+#[test]
+fn a_bad_text_file_costs_nothing_but_itself() {
+    let folder = tempfile::tempdir().unwrap();
+    let good = "# TYPE h histogram\nh_bucket{le=\"1\"} 1\nh_sum 5\nh_count 2\n";
+    std::fs::write(folder.path().join("good.prom"), good).unwrap();
+    let block = format!("set_collectors = [\"textfile\"]\ntextfile {{\ndirectory = {:?}\n}}", folder.path());
+    for bad in ["t{a=\"1\",a=\"2\"} 1\n", "t{__name__=\"x\"} 1\n", "{\"t.a\"} 1\n", "t 1"] {
+        std::fs::write(folder.path().join("bad.prom"), format!("lost 1\n{bad}")).unwrap();
+        let page = Host::new(decode(&block).unwrap()).page();
+        let has = |line: &str| page.lines().any(|other| other == line);
+        assert!(
+            has("node_textfile_scrape_error 1") && has("h_bucket{le=\"+Inf\"} 2") && !has("lost 1"),
+            "{bad}\n{page}"
+        );
+    }
+}

@@ -1,7 +1,7 @@
 //! The collector for metrics in `*.prom` files, which other programs write.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -61,6 +61,7 @@ struct Sample {
 /// which the file was changed.
 fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
     let body = std::fs::read(path)?;
+    anyhow::ensure!(body.trim_ascii().is_empty() || body.ends_with(b"\n"), "its last line has no end");
     let mut kinds: BTreeMap<String, &'static str> = BTreeMap::new();
     let mut helps: BTreeMap<String, String> = BTreeMap::new();
     let mut samples = Vec::new();
@@ -82,6 +83,10 @@ fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
         }
     })?;
     anyhow::ensure!(!has_timestamps, "it has timestamps, which a file cannot keep");
+    if let Some(wrong) = samples.iter().find(|sample| !Page::is_valid(&sample.family, &sample.labels)) {
+        anyhow::bail!("{} has a label twice, or a name that is not valid", wrong.family);
+    }
+    add_last_buckets(&mut samples, &kinds);
     for sample in samples {
         let kind = kinds.get(&sample.family).copied().unwrap_or("untyped");
         let help: Cow<'static, str> = match helps.get(&sample.family) {
@@ -94,6 +99,26 @@ fn take(path: &Path, page: &mut Page) -> anyhow::Result<f64> {
     }
     let changed = std::fs::metadata(path)?.modified()?;
     Ok(changed.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as f64)
+}
+
+/// Adds the bucket `+Inf` to each histogram that has none, as node_exporter does.
+fn add_last_buckets(samples: &mut Vec<Sample>, kinds: &BTreeMap<String, &'static str>) {
+    let series = |sample: &Sample| {
+        let labels = sample.labels.iter().filter(|(name, _)| name != "le").cloned();
+        (sample.family.clone(), labels.collect::<BTreeSet<_>>())
+    };
+    let is_infinite = |(name, value): &(String, String)| name == "le" && value.parse() == Ok(f64::INFINITY);
+    let complete: BTreeSet<_> =
+        samples.iter().filter(|sample| sample.labels.iter().any(is_infinite)).map(series).collect();
+    let counts = samples
+        .iter()
+        .filter(|sample| sample.suffix == "_count" && kinds.get(&sample.family) == Some(&"histogram"));
+    let missing = counts.filter(|count| !complete.contains(&series(count))).map(|count| {
+        let labels = count.labels.iter().cloned().chain([("le".to_owned(), "+Inf".to_owned())]).collect();
+        Sample { family: count.family.clone(), suffix: "_bucket", labels, value: count.value }
+    });
+    let missing: Vec<Sample> = missing.collect();
+    samples.extend(missing);
 }
 
 fn type_name(kind: MetricType) -> &'static str {
