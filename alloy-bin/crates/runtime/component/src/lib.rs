@@ -14,6 +14,7 @@
 //! | `changes.rs` | events of components, which the graph handles |
 //! | `enrichment.rs` | labels of targets that are added to data, and the receiver that adds them |
 //! | `files/` | globs, and the files that match them |
+//! | `log_source/` | the contract of a source of logs, and the queue that keeps it |
 //! | `readers.rs`, `positions.rs` | the tasks that read a component's sources, and their saved positions |
 #![forbid(unsafe_code)]
 
@@ -26,6 +27,7 @@ mod current;
 mod enrichment;
 mod fanout;
 pub mod files;
+pub mod log_source;
 mod polled;
 pub mod positions;
 pub mod readers;
