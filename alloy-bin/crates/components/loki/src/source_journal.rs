@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use self::child::Journalctl;
 use self::entries::Entry;
 use self::lines::Shape;
+use alloy_component::log_source::{LineQueue, Release};
 use alloy_component::{Component, Context, ExportType, Fanout, Health, LogsReceiver};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics};
@@ -37,6 +38,10 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// The maximum time for which the last save waits until the receivers have made all entries
 /// durable. If it is not enough, some entries are sent again, unchanged.
 const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
+
+/// The maximum time for which a stop waits until the receivers accept the lines that were held back. If it is not enough,
+/// they are read again.
+const LAST_BATCH_MAX: Duration = Duration::from_secs(2);
 
 /// The wait before `journalctl` is started again: it doubles from the first to the last of these
 /// values.
@@ -201,6 +206,9 @@ struct Reading {
     base: Base,
     arguments: Arc<Arguments>,
     fanout: Fanout<LogBatch>,
+    queue: LineQueue<Arc<str>>,
+    /// True from taking a batch out of the queue until the receivers have accepted it.
+    is_delivering: bool,
     /// The receivers have accepted all entries up to this one.
     cursor: Option<String>,
     /// The cursor that was saved last.
@@ -224,7 +232,17 @@ impl Reading {
             }
         };
         let fanout = Fanout::new(arguments.forward_to.clone());
-        Reading { base, arguments, fanout, saved: cursor.clone(), cursor, save: None }
+        let queue = LineQueue::new(twox_hash::XxHash64::oneshot(0, base.id.as_bytes()));
+        Reading {
+            base,
+            arguments,
+            fanout,
+            queue,
+            is_delivering: false,
+            saved: cursor.clone(),
+            cursor,
+            save: None,
+        }
     }
 
     /// Reads until an error occurs. Cancelling it is safe: entries that were not accepted are read
@@ -236,9 +254,12 @@ impl Reading {
             Err(error) => return error,
         };
         let mut save_at = Instant::now() + SAVE_EVERY;
+        let mut delivered = self.cursor.clone();
         loop {
+            let deadline = self.queue.deadline();
             let entries = tokio::select! {
                 entries = journalctl.entries.recv() => entries,
+                () = tokio::time::sleep_until(deadline.unwrap_or(save_at)), if deadline.is_some() => Some(Ok(Vec::new())),
                 () = tokio::time::sleep_until(save_at) => {
                     self.base.health.ok();
                     self.start_save().await;
@@ -247,7 +268,10 @@ impl Reading {
                 }
             };
             match entries {
-                Some(Ok(entries)) => self.deliver(&entries).await,
+                Some(Ok(entries)) => {
+                    entries.iter().for_each(|entry| self.add(entry, &mut delivered));
+                    self.deliver(Release::Finished).await;
+                }
                 Some(Err(error)) => return error,
                 None => return io::Error::other("journalctl has ended"),
             }
@@ -258,21 +282,33 @@ impl Reading {
         }
     }
 
-    async fn deliver(&mut self, entries: &[Entry]) {
-        let Base { id, metrics, health, .. } = &self.base;
-        let batch = lines::batch(&self.arguments.shape, id, entries);
-        let without_message = entries.iter().filter(|entry| entry.message().is_none()).count();
-        if !self.arguments.shape.is_json {
-            metrics.without_message.fetch_add(without_message as u64, Relaxed);
+    /// Adds an entry to the queue, unless it is the one at which reading has begun. `delivered` is its cursor.
+    fn add(&mut self, entry: &Entry, delivered: &mut Option<String>) {
+        let is_it =
+            |delivered: &mut String| entry.cursor().is_some_and(|own| cursor::is_same_entry(own, delivered));
+        if delivered.take_if(is_it).is_some() {
+            return self.queue.skip(entry.timestamp_ns().unwrap_or_default());
         }
+        if entry.message().is_none() && !self.arguments.shape.is_json {
+            self.base.metrics.without_message.fetch_add(1, Relaxed);
+        }
+        lines::push(&self.arguments.shape, &self.base.id, entry, &mut self.queue);
+    }
+
+    async fn deliver(&mut self, release: Release) {
+        let Base { metrics, health, .. } = &self.base;
         let refused = |error: &alloy_component::ConsumeError| {
             health.unhealthy(format!("the journal is not read on: {error}"));
         };
-        if !batch.is_empty() {
+        if let Some(batch) = self.queue.take(&self.fanout, release) {
+            self.is_delivering = true;
             self.fanout.deliver(&batch, refused).await;
+            self.is_delivering = false;
+            metrics.lines.fetch_add(batch.len() as u64, Relaxed);
         }
-        metrics.lines.fetch_add(batch.len() as u64, Relaxed);
-        self.cursor = entries.last().and_then(Entry::cursor).or(self.cursor.take());
+        if let Some(cursor) = self.queue.position() {
+            self.cursor = Some(cursor.to_string());
+        }
     }
 
     /// Saves the cursor once its entries are durable, unless another save is in progress.
@@ -309,6 +345,10 @@ impl Reading {
     }
 
     async fn finish(mut self) {
+        // After a delivery that was interrupted, the cursor must stay before its lines.
+        if !self.is_delivering {
+            let _ = tokio::time::timeout(LAST_BATCH_MAX, self.deliver(Release::All)).await;
+        }
         let last_save = async {
             self.end_save().await;
             self.start_save().await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::limits::Limits;
 use alloy_component::{ConsumeError, Context, ExportType, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
@@ -16,10 +17,14 @@ use alloy_delivery::{
 use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, write_metrics};
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
 
+mod limits;
+
 /// The arguments of the block.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Arguments {
     external_labels: BTreeMap<String, String>,
+    /// Longer lines are split. Zero means that none is.
+    max_line_size: ByteSize,
     endpoints: Vec<EndpointArguments>,
     wal: WalSettings,
 }
@@ -39,8 +44,13 @@ impl Decode for Arguments {
     fn decode(body: &mut Body<'_>) -> Self {
         let streams = "what came for other streams would be lost: leave it out, and limit streams in Loki";
         alloy_config::only(body, "max_streams", 0, streams);
+        let max_line_size = body.optional("max_line_size", ByteSize(limits::LINE_BYTES));
+        if (1..64).contains(&max_line_size.0) {
+            body.error_at("max_line_size", "must be at least 64 bytes, or zero for no limit");
+        }
         Arguments {
             external_labels: body.optional("external_labels", BTreeMap::new()),
+            max_line_size,
             endpoints: EndpointBlock::read_all(body),
             wal: body.block("wal").unwrap_or_default(),
         }
@@ -90,6 +100,7 @@ pub type Write = SinkComponent<Arguments>;
 pub struct Endpoints {
     id: Arc<str>,
     encoder: LokiPushEncoder,
+    limits: Limits,
     /// The maximum uncompressed size of a record: the smallest `batch_size` of all endpoints,
     /// because they share the records.
     record_bytes: usize,
@@ -133,7 +144,11 @@ impl SinkArguments for Arguments {
         let encoder = LokiPushEncoder::new(&Labels::new(&self.external_labels));
         let sizes = self.endpoints.iter().map(|endpoint| endpoint.batch_size.0);
         let record_bytes = sizes.min().unwrap_or(u64::MAX).min(self.wal.record_bytes_max()) as usize;
-        Ok(Endpoints { id: context.id.clone(), encoder, record_bytes, all })
+        let limits = Limits {
+            line_bytes: if self.max_line_size.0 == 0 { usize::MAX } else { self.max_line_size.0 as usize },
+            has_external_labels: !self.external_labels.is_empty(),
+        };
+        Ok(Endpoints { id: context.id.clone(), encoder, limits, record_bytes, all })
     }
 }
 
@@ -147,7 +162,7 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        let (pieces, homeless) = self.pieces(batch);
+        let (pieces, homeless) = self.pieces(&self.limits.apply(batch));
         self.all.store(&self.id, |_| &pieces).await?;
         for (outbox, _) in self.all.iter() {
             outbox.figures().rejected(homeless, Rejection::Invalid);
@@ -302,6 +317,7 @@ mod tests {
         let endpoints = Endpoints {
             id: "loki.write.a".into(),
             encoder: LokiPushEncoder::new(&Labels::new::<&str, &str>([])),
+            limits: Limits { line_bytes: usize::MAX, has_external_labels: false },
             record_bytes: 1 << 20,
             all: Group::default(),
         };

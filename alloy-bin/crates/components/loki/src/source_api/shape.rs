@@ -49,11 +49,6 @@ impl Shape {
                     continue;
                 }
             };
-            if own.is_empty() && self.labels.is_empty() && tenant.is_none() {
-                let reason = "a stream without labels, and there are none for all";
-                shaped.wrong.get_or_insert_with(|| reason.to_owned());
-                continue;
-            }
             let Some(labels) = self.relabel(&own, tenant) else {
                 shaped.dropped += entries.len() as u64;
                 continue;
@@ -88,7 +83,8 @@ impl Shape {
         }
         let mut public = set.into_pairs();
         public.retain(|(name, _)| !name.starts_with("__"));
-        if public.is_empty() {
+        // A stream that came without labels may get them from a later component.
+        if public.is_empty() && before.iter().next().is_some() {
             return None;
         }
         public.extend(tenant.map(|tenant| (TENANT_LABEL.into(), tenant.into())));

@@ -231,7 +231,6 @@ async fn what_is_wrong_or_too_large_is_said_and_nothing_of_it_is_taken() {
         (&[JSON, gzip_header], b"no gzip".to_vec(), 400, "not compressed as it says"),
         (&[JSON], b"{".to_vec(), 400, "is no JSON of a push"),
         (&[("content-encoding", "br")], b"x".to_vec(), 415, "\"br\" is not supported"),
-        (&[], protobuf(&[], &["x"]), 400, "a stream without labels"),
     ] {
         let (got, answer) = api.post(PUSH, headers, &body).await;
         assert!(got == status && answer.contains(reason), "{status} {reason}: {answer}");
@@ -243,6 +242,8 @@ async fn what_is_wrong_or_too_large_is_said_and_nothing_of_it_is_taken() {
     assert_eq!(api.say(&[head.as_bytes(), &chunk].concat()).await.0, 413);
     assert!(api.lines().is_empty());
     assert_eq!(api.post(PUSH, &[], &protobuf(&[("a", "b")], &["x"])).await.0, 204, "it goes on");
+    assert_eq!(api.post(PUSH, &[], &protobuf(&[], &["y"])).await.0, 204, "a later stage may set labels");
+    assert_eq!(api.lines().len(), 2);
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ pub(super) struct Journalctl {
 }
 
 impl Journalctl {
-    /// Starts reading after that entry or, without a cursor, at the beginning of the selection.
+    /// Starts reading at that entry or, without a cursor, at the beginning of the selection.
     pub(super) fn start(selection: &Selection, cursor: Option<&str>) -> io::Result<Self> {
         let mut command = Command::new("journalctl");
         command.args(arguments(selection, cursor)).stdin(Stdio::null());
@@ -58,13 +58,17 @@ impl Drop for Journalctl {
 }
 
 fn arguments(selection: &Selection, cursor: Option<&str>) -> Vec<String> {
+    // IMPORTANT: without `--merge`, `--follow` shows only the last boot in systemd 250 to 257.
     let mut arguments: Vec<String> =
-        ["--output=export", "--follow", "--no-tail", "--quiet", "--no-pager"].map(str::to_owned).into();
+        ["--output=export", "--follow", "--merge", "--no-tail", "--quiet", "--no-pager"]
+            .map(str::to_owned)
+            .into();
     if let Some(path) = &selection.path {
         arguments.push(format!("--directory={}", path.display()));
     }
     arguments.push(match cursor {
-        Some(cursor) => format!("--after-cursor={cursor}"),
+        // `--after-cursor` would skip the next entry if the cursor's own one is deleted.
+        Some(cursor) => format!("--cursor={cursor}"),
         None => {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             format!("--since=@{}", now.saturating_sub(selection.max_age).as_secs())
@@ -127,10 +131,10 @@ mod tests {
             Selection { path: Some("/journal".into()), matches, max_age: Duration::from_secs(60) };
         let asked = arguments(&selection, Some("s=1"));
         assert_eq!(
-            asked[5..],
-            ["--directory=/journal", "--after-cursor=s=1", "--", "_SYSTEMD_UNIT=a.service", "PRIORITY=3"]
+            asked[6..],
+            ["--directory=/journal", "--cursor=s=1", "--", "_SYSTEMD_UNIT=a.service", "PRIORITY=3"]
         );
         let fresh = arguments(&Selection { path: None, matches: Vec::new(), ..selection }, None);
-        assert!(fresh[5].starts_with("--since=@1") && fresh[6] == "--", "{fresh:?}");
+        assert!(fresh[6].starts_with("--since=@1") && fresh[7] == "--", "{fresh:?}");
     }
 }

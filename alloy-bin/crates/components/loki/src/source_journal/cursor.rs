@@ -31,6 +31,18 @@ pub(super) fn save(folder: &Path, cursor: &str) -> io::Result<()> {
     storage::replace(&folder.join(FILE), |file| file.write_all(format!("{cursor}\n").as_bytes()))
 }
 
+/// Returns true if both cursors name the same entry. The copy of an entry in another file has another sequence number, but
+/// the same boot, times and hash.
+pub(super) fn is_same_entry(one: &str, other: &str) -> bool {
+    let parts = |cursor| Some((str::split_once(cursor, ';')?.0, str::split_once(cursor, ";b=")?.1));
+    match (parts(one), parts(other)) {
+        (Some((sequence, entry)), Some((other_sequence, other_entry))) if sequence != other_sequence => {
+            entry == other_entry
+        }
+        _ => one == other,
+    }
+}
+
 /// Returns true if the text has the form `s=...;i=...;b=...`.
 fn is_cursor(text: &str) -> bool {
     text.starts_with("s=") && text.bytes().all(|byte| byte.is_ascii_graphic())

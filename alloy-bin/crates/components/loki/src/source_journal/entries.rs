@@ -2,8 +2,7 @@
 
 use std::io::{self, BufRead, Read};
 
-/// The maximum length of a value. Longer values are cut, because Loki does not accept such long
-/// lines.
+/// The maximum length of a value. Longer values are cut.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of fields in an entry. An entry with more is refused, because the stream
@@ -25,8 +24,8 @@ impl Entry {
     }
 
     /// Returns the position of the entry in the journal.
-    pub(super) fn cursor(&self) -> Option<String> {
-        String::from_utf8(self.get("__CURSOR")?.to_vec()).ok()
+    pub(super) fn cursor(&self) -> Option<&str> {
+        std::str::from_utf8(self.get("__CURSOR")?).ok()
     }
 
     /// Returns the time at which the entry was received, in nanoseconds since the Unix epoch.
@@ -123,7 +122,7 @@ mod tests {
         let entries = read_all(&stream.concat()).unwrap();
         assert_eq!(entries.len(), 2, "{entries:?}");
         assert_eq!(entries[0].message(), Some(&b"a=b"[..]));
-        assert_eq!(entries[0].cursor().as_deref(), Some("s=1;i=2"));
+        assert_eq!(entries[0].cursor(), Some("s=1;i=2"));
         assert_eq!(entries[0].timestamp_ns(), Some(1_700_000_000_000_001_000));
         assert_eq!(entries[1].message(), Some(&b"two\nlines"[..]));
         assert_eq!(entries[1].get("PRIORITY"), Some(&b"6"[..]));

@@ -1,11 +1,13 @@
 //! Converts entries of the journal to lines with labels.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::entries::Entry;
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+use alloy_component::log_source::LineQueue;
+use alloy_formats::telemetry::Labels;
 use alloy_relabel::{LabelSet, Rules};
 
 /// The conversion of entries to lines.
@@ -22,25 +24,16 @@ pub struct Shape {
 /// The names of priorities in syslog.
 const PRIORITIES: [&str; 8] = ["emerg", "alert", "crit", "error", "warning", "notice", "info", "debug"];
 
-/// Returns the lines of the entries, oldest first in each stream. Entries that the rules drop, or
-/// that have no message, are left out.
-pub(super) fn batch(shape: &Shape, id: &str, entries: &[Entry]) -> LogBatch {
-    let mut streams: BTreeMap<Vec<(String, String)>, Vec<LogEntry>> = BTreeMap::new();
-    for entry in entries {
-        let (Some(timestamp_ns), Some(line)) = (entry.timestamp_ns(), line(shape, entry)) else { continue };
-        if let Some(labels) = labels(shape, id, entry) {
-            streams.entry(labels).or_default().push(LogEntry::new(timestamp_ns, line));
-        }
+/// Adds the line of an entry to the queue, unless the rules drop it or it has no message.
+pub(super) fn push(shape: &Shape, id: &str, entry: &Entry, queue: &mut LineQueue<Arc<str>>) {
+    if let (Some(timestamp_ns), Some(line)) = (entry.timestamp_ns(), line(shape, entry))
+        && let Some(labels) = labels(shape, id, entry)
+    {
+        queue.push(&labels, timestamp_ns, line);
     }
-    let stream = |(labels, entries): (Vec<(String, String)>, _)| {
-        let labels = Labels::new(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        LogStream { labels, entries }
-    };
-    let lane = twox_hash::XxHash64::oneshot(0, id.as_bytes());
-    // The time comes from the entries, not from the clock: entries that are read again after a
-    // crash must give the same batch.
-    let taken_ns = entries.iter().rev().find_map(Entry::timestamp_ns).unwrap_or_default();
-    LogBatch { streams: streams.into_iter().map(stream).collect(), lane, taken_ns, origin: None }
+    if let Some(cursor) = entry.cursor() {
+        queue.mark(cursor.into());
+    }
 }
 
 fn line(shape: &Shape, entry: &Entry) -> Option<Bytes> {
@@ -50,11 +43,11 @@ fn line(shape: &Shape, entry: &Entry) -> Option<Bytes> {
             entry.0.iter().rev().map(|(name, value)| (name.as_str(), text(value))).collect();
         return Some(serde_json::to_vec(&fields).expect("text is always JSON").into());
     }
-    entry.message().map(|message| text(message).into())
+    entry.message().map(Bytes::copy_from_slice)
 }
 
 /// Returns the labels of an entry's stream, or `None` if the entry is dropped.
-fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Vec<(String, String)>> {
+fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Labels> {
     let mut fields: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in entry.0.iter().rev() {
         let value = String::from_utf8_lossy(value).into_owned();
@@ -71,7 +64,7 @@ fn labels(shape: &Shape, id: &str, entry: &Entry) -> Option<Vec<(String, String)
     if !shape.rules.apply(&mut labels) {
         return None;
     }
-    let public = labels.into_pairs().into_iter().filter(|(name, _)| !name.starts_with("__"));
-    let public: Vec<_> = public.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();
-    (!public.is_empty()).then_some(public)
+    let mut public = labels.into_pairs();
+    public.retain(|(name, _)| !name.starts_with("__"));
+    (!public.is_empty()).then(|| Labels::new(public))
 }

@@ -198,6 +198,24 @@ async fn entries_are_selected_by_matches() {
     assert_eq!(world.receiver.lines(), ["line 5", "line 6", "line 7", "line 8", "line 9"]);
 }
 
+#[tokio::test]
+#[ignore = "needs journalctl and systemd-journal-remote"]
+async fn the_entry_after_a_deleted_one_is_not_skipped() {
+    let mut world = World::new();
+    world.write("a.service", 2);
+    world.run("", 2).await;
+    std::fs::remove_file(world.folder.path().join("journal/test.journal")).unwrap();
+    world.write("a.service", 2);
+    world.run("", 4).await;
+    assert_eq!(world.receiver.lines(), ["line 0", "line 1", "line 2", "line 3"]);
+}
+
+fn batch(shape: &Shape, id: &str, entries: &[Entry]) -> LogBatch {
+    let mut queue = LineQueue::new(0);
+    entries.iter().for_each(|entry| lines::push(shape, id, entry, &mut queue));
+    queue.take(&Fanout::new(Vec::new()), Release::All).unwrap()
+}
+
 #[test]
 fn an_entry_becomes_a_line_with_labels() {
     let entry = Entry(
@@ -212,7 +230,7 @@ fn an_entry_becomes_a_line_with_labels() {
     );
     let receiver = Arc::default();
     let arguments = decode("labels = {color = \"red\"}\nrelabel_rules = no_rules", &receiver).unwrap();
-    let made = lines::batch(&arguments.shape, "id", std::slice::from_ref(&entry));
+    let made = batch(&arguments.shape, "id", std::slice::from_ref(&entry));
     assert_eq!(
         made.streams[0].labels,
         alloy_formats::telemetry::Labels::new([("color", "red"), ("job", "id")])
@@ -222,7 +240,7 @@ fn an_entry_becomes_a_line_with_labels() {
         (7000, &b"hello"[..])
     );
     let arguments = decode("format_as_json = true\nlabels = {job = \"own\"}", &receiver).unwrap();
-    let made = lines::batch(&arguments.shape, "id", &[entry]);
+    let made = batch(&arguments.shape, "id", &[entry]);
     assert_eq!(made.streams[0].labels.get("job"), Some("id"), "it says where the line was read");
     let expected =
         r#"{"MESSAGE":"hello","PRIORITY":"4","_SYSTEMD_UNIT":"a.service","__REALTIME_TIMESTAMP":"7"}"#;
@@ -240,7 +258,7 @@ fn rules_see_every_field_of_an_entry() {
     let keyword = rule("__journal_priority_keyword", "target_label = \"level\"");
     let rules = rules(&(drop + "\n" + &keyword));
     let shape = lines::Shape { is_json: false, labels: BTreeMap::new(), rules };
-    let made = lines::batch(&shape, "id", &[entry("noise of a fan"), entry("signal")]);
+    let made = batch(&shape, "id", &[entry("noise of a fan"), entry("signal")]);
     assert_eq!(made.len(), 1);
     assert_eq!(made.streams[0].entries[0].line, "signal");
     assert_eq!(made.streams[0].labels.get("level"), Some("9"), "a priority without a word");
