@@ -11,9 +11,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::containers::{Container, Streams, containers};
+use self::containers::{Container, Streams, containers, key};
 use self::follow::Follower;
-use self::position::Position;
+use self::position::Saved;
 use alloy_component::readers::{Event, Names, ReaderMetrics, Readers};
 use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Target};
 use alloy_config::{Body, Decode};
@@ -23,12 +23,13 @@ use alloy_http::HttpClientOptions;
 use alloy_ownership::Sharing;
 use alloy_relabel::Rules;
 
-mod batches;
 mod containers;
 mod follow;
 mod lines;
 mod pieces;
 mod position;
+mod resume;
+mod stream;
 
 /// The interval at which the engine is asked which containers exist. The positions of those are
 /// kept, also while they are stopped.
@@ -127,7 +128,7 @@ struct Driver {
     fanout: Fanout<LogBatch>,
     containers: BTreeMap<u64, Container>,
     running: HashMap<u64, Running>,
-    readers: Readers<Position>,
+    readers: Readers<Saved>,
     requests: Arc<Semaphore>,
 }
 
@@ -150,6 +151,7 @@ impl Driver {
 
     async fn run(mut self, arguments: &mut watch::Receiver<Arc<Arguments>>, stop: &CancellationToken) {
         self.start_followers();
+        self.finish_former_targets();
         let (sender, mut existing) = mpsc::channel(1);
         // The task ends when the set is dropped.
         let mut listing = JoinSet::new();
@@ -197,33 +199,49 @@ impl Driver {
     }
 
     fn start_followers(&mut self) {
-        for (key, container) in &self.containers {
-            if self.running.contains_key(key) {
-                continue;
-            }
-            let gone = CancellationToken::new();
-            let (labels, mine) = watch::channel(container.labels.clone());
-            self.running.insert(*key, Running { gone: gone.clone(), labels });
-            let Container { id, name, .. } = container.clone();
-            let position = self.readers.position(&id).copied();
-            let names = Names { saved: id.clone(), title: name.clone() };
-            self.readers.start(*key, names, |reader| {
-                let follower = Follower {
-                    reader,
-                    engine: self.engine.clone(),
-                    id,
-                    name,
-                    labels: mine,
-                    requests: self.requests.clone(),
-                    gone,
-                    silence: self.arguments.refresh_interval,
-                    position,
-                    has_delivered: false,
-                    read_run: None,
-                };
-                follower.run()
-            });
+        let new = self.containers.iter().filter(|(key, _)| !self.running.contains_key(key));
+        let new: Vec<Container> = new.map(|(_, container)| container.clone()).collect();
+        for container in new {
+            self.start_follower(container, CancellationToken::new());
         }
+    }
+
+    /// Reads the last lines of containers that were targets when the component stopped, and have ended since.
+    fn finish_former_targets(&mut self) {
+        let former = self.readers.positions().filter(|(id, _)| !self.running.contains_key(&key(id)));
+        let former = former.filter_map(|(id, saved)| {
+            Some(Container { id: id.to_owned(), name: id.to_owned(), labels: saved.labels.clone()? })
+        });
+        for container in former.collect::<Vec<_>>() {
+            let gone = CancellationToken::new();
+            gone.cancel();
+            self.start_follower(container, gone);
+        }
+    }
+
+    fn start_follower(&mut self, Container { id, name, labels }: Container, gone: CancellationToken) {
+        let (labels, mine) = watch::channel(labels);
+        self.running.insert(key(&id), Running { gone: gone.clone(), labels });
+        let position = self.readers.position(&id).map(|saved| saved.position);
+        let names = Names { saved: id.clone(), title: name.clone() };
+        self.readers.start(key(&id), names, |reader| {
+            let follower = Follower {
+                reader,
+                engine: self.engine.clone(),
+                id,
+                name,
+                labels: mine,
+                requests: self.requests.clone(),
+                gone,
+                silence: self.arguments.refresh_interval,
+                position,
+                has_delivered: false,
+                read_run: None,
+                is_damaged: false,
+                unended: None,
+            };
+            follower.run()
+        });
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::Arguments;
 use super::pieces::Source;
 use alloy_component::Target;
@@ -19,8 +21,25 @@ pub(super) struct Container {
 }
 
 /// The labels of the lines of stdout and stderr, or `None` if a rule drops them.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Maps", into = "Maps")]
 pub(super) struct Streams([Option<Labels>; 2]);
+
+/// The form in which [`Streams`] are saved.
+type Maps = [Option<BTreeMap<String, String>>; 2];
+
+impl From<Maps> for Streams {
+    fn from(maps: Maps) -> Self {
+        Streams(maps.map(|map| map.map(Labels::new)))
+    }
+}
+
+impl From<Streams> for Maps {
+    fn from(streams: Streams) -> Self {
+        let map = |labels: Labels| labels.iter().map(|(name, value)| (name.into(), value.into())).collect();
+        streams.0.map(|labels| labels.map(map))
+    }
+}
 
 impl Streams {
     pub(super) fn labels(&self, source: Source) -> Option<&Labels> {
@@ -37,8 +56,7 @@ pub(super) fn containers(arguments: &Arguments, component: &str) -> BTreeMap<u64
             tracing::warn!(component_id = component, labels = ?target.0, "target has no {ID}, it is left out");
             continue;
         };
-        let key = twox_hash::XxHash64::oneshot(0, id.as_bytes());
-        containers.entry(key).or_insert_with(|| {
+        containers.entry(key(id)).or_insert_with(|| {
             let name = target.get("__meta_docker_container_name").unwrap_or(id);
             let name = name.trim_start_matches('/').to_owned();
             let labels = Streams(["stdout", "stderr"].map(|stream| labels(arguments, target, stream)));
@@ -46,6 +64,10 @@ pub(super) fn containers(arguments: &Arguments, component: &str) -> BTreeMap<u64
         });
     }
     containers
+}
+
+pub(super) fn key(id: &str) -> u64 {
+    twox_hash::XxHash64::oneshot(0, id.as_bytes())
 }
 
 /// Returns the labels of one stream. As in Alloy, `labels` replaces labels of the target.

@@ -5,25 +5,25 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::Response;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::batches::Batches;
 use super::containers::Streams;
-use super::lines::Lines;
-use super::position::Position;
+use super::lines::{Line, Lines};
+use super::position::{Position, Saved};
+use super::stream::Stream;
+use alloy_component::log_source::{LineQueue, Release};
+use alloy_component::now_ns;
 use alloy_component::readers::Reader;
 use alloy_docker_client::{Engine, Problem};
 use alloy_http::escape;
 
 /// The timeout for the head of an answer, and for the state of a container.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 /// The time for which a request for a log counts as one of those that the engine has to begin.
 const TURN: Duration = Duration::from_secs(1);
 /// The pause before the engine is asked again: it doubles from the first to the last of these
@@ -32,7 +32,7 @@ const PAUSE: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::f
 
 /// The state of following one container.
 pub(super) struct Follower {
-    pub(super) reader: Reader<Position>,
+    pub(super) reader: Reader<Saved>,
     pub(super) engine: Arc<Engine>,
     pub(super) id: String,
     pub(super) name: String,
@@ -48,6 +48,10 @@ pub(super) struct Follower {
     pub(super) has_delivered: bool,
     /// The start of the container's last run, if its log was read to the end.
     pub(super) read_run: Option<String>,
+    /// True if the engine cannot read past a place in the log.
+    pub(super) is_damaged: bool,
+    /// The last answer, which may have ended with lines without a line break.
+    pub(super) unended: Option<Lines>,
 }
 
 /// A container as the engine describes it.
@@ -75,7 +79,7 @@ struct Config {
 
 /// The reason why reading has ended.
 #[derive(Debug, PartialEq)]
-enum End {
+pub(super) enum End {
     /// There may be more lines later.
     Later,
     /// The log was read to its end.
@@ -85,7 +89,10 @@ enum End {
 
 impl Follower {
     /// Follows the log until the follower is stopped. Returns the last position.
-    pub(super) async fn run(mut self) -> Option<Position> {
+    pub(super) async fn run(mut self) -> Option<Saved> {
+        if !self.gone.is_cancelled() {
+            self.save().await;
+        }
         let mut pause = PAUSE.start;
         loop {
             let before = self.position;
@@ -98,7 +105,10 @@ impl Follower {
                 Ok(End::Finished) if self.gone.is_cancelled() => break,
                 Ok(End::Finished | End::Later) => self.reader.tell(None).await,
                 // The container was removed, and its target will disappear soon.
-                Err(problem) if problem.code() == Some(404) => {
+                Err(problem) if matches!(problem.code(), Some(404 | 409)) => {
+                    if !self.finish().await {
+                        break;
+                    }
                     self.reader.tell(None).await;
                     if self.gone.is_cancelled() {
                         break;
@@ -114,7 +124,10 @@ impl Follower {
                     }
                     break;
                 }
-                Err(problem) => self.reader.tell(Some(problem.to_string())).await,
+                Err(problem) => {
+                    self.is_damaged |= matches!(problem, Problem::Log(_));
+                    self.reader.tell(Some(problem.to_string())).await;
+                }
             }
             tokio::select! {
                 () = self.reader.stop.cancelled() => break,
@@ -122,7 +135,9 @@ impl Follower {
             }
             pause = (pause * 2).min(PAUSE.end);
         }
-        self.position
+        let is_unfinished = self.reader.stop.is_cancelled();
+        let labels = is_unfinished.then(|| self.labels.borrow().clone());
+        Some(Saved { position: self.position.unwrap_or_default(), labels })
     }
 
     /// Reads what there is to read. Returns when the stream of the engine has ended.
@@ -136,7 +151,7 @@ impl Follower {
             if self.gone.is_cancelled() {
                 return Ok(End::Stopped);
             }
-            let (end, _) = self.read(config.tty, true).await?;
+            let end = self.read(config.tty, true).await?;
             return Ok(if end == End::Stopped { end } else { End::Later });
         }
         if self.read_run.as_ref() == Some(&state.started_at) {
@@ -145,7 +160,7 @@ impl Follower {
         // The log is complete only if an answer has nothing new: an answer can be broken off.
         loop {
             let before = self.position;
-            let (end, lines) = self.read(config.tty, false).await?;
+            let end = self.read(config.tty, false).await?;
             if end != End::Finished {
                 return Ok(end);
             }
@@ -157,7 +172,7 @@ impl Follower {
             if now?.state != state {
                 return Ok(End::Later);
             }
-            return Ok(if self.finish(lines).await {
+            return Ok(if self.finish().await {
                 self.read_run = Some(state.started_at);
                 End::Finished
             } else {
@@ -173,15 +188,13 @@ impl Follower {
 
     /// Requests the log. Returns `None` if a log that is followed stays silent: Podman answers only
     /// when there is a line.
-    async fn open(&self, follows: bool) -> Result<Option<Response<Incoming>>, Problem> {
-        let id = escape(&self.id);
-        let mut path = format!("/containers/{id}/logs?stdout=1&stderr=1&timestamps=1");
-        if follows {
-            path.push_str("&follow=1");
-        }
-        if let Some(position) = self.position {
-            path.push_str(&format!("&since={}", position.since()));
-        }
+    pub(super) async fn open(
+        &self,
+        parameters: &str,
+        follows: bool,
+    ) -> Result<Option<Response<Incoming>>, Problem> {
+        let (id, follow) = (escape(&self.id), if follows { "&follow=1" } else { "" });
+        let path = format!("/containers/{id}/logs?stdout=1&stderr=1&timestamps=1{follow}{parameters}");
         let mut request = Box::pin(self.engine.request(&path));
         let turn = self.requests.acquire().await;
         if let Ok(response) = timeout(TURN, &mut request).await {
@@ -198,124 +211,155 @@ impl Follower {
     }
 
     /// Reads the log from the last position on, until the stream ends.
-    async fn read(&mut self, has_terminal: bool, follows: bool) -> Result<(End, Lines), Problem> {
-        let mut lines = Lines::new(self.position, has_terminal);
-        let opened = tokio::select! {
-            () = self.reader.stop.cancelled() => return Ok((End::Stopped, lines)),
-            () = self.gone.cancelled(), if follows => return Ok((End::Later, lines)),
-            opened = self.open(follows) => opened?,
+    async fn read(&mut self, has_terminal: bool, follows: bool) -> Result<End, Problem> {
+        let (stop, gone) = (self.reader.stop.clone(), self.gone.clone());
+        let opening = async {
+            let parameters = self.resume(has_terminal, follows).await?;
+            self.open(&parameters, follows).await
         };
-        let Some(response) = opened else { return Ok((End::Later, lines)) };
+        let opened = tokio::select! {
+            () = stop.cancelled() => return Ok(End::Stopped),
+            () = gone.cancelled(), if follows => return Ok(End::Later),
+            opened = opening => opened?,
+        };
+        let Some(response) = opened else { return Ok(End::Later) };
+        let mut lines = Lines::new(self.position, has_terminal);
         lines.joins_all = response.headers().contains_key("libpod-api-version");
-        let mut stream = Stream::new(response.into_body());
         self.reader.tell(None).await;
-        let mut batches = Batches::new(!self.has_delivered && self.reader.fanout.remembers());
+        let (mut stream, mut queue) = (Stream::new(response.into_body()), LineQueue::new(self.reader.key));
+        let before = self.position;
+        let Some(end) = self.pass_on(&mut stream, &mut lines, &mut queue, follows).await else {
+            return Ok(End::Stopped);
+        };
+        // The log of a container that is removed cannot be read again.
+        let is_delivered = self.deliver(&mut queue, Release::All).await;
+        if lines.has_unended() || self.position != before {
+            self.unended = Some(lines).filter(Lines::has_unended);
+        }
+        if is_delivered { end } else { Ok(End::Stopped) }
+    }
+
+    /// Delivers the lines of an answer, except those that wait for others. Returns `None` if the follower was stopped before
+    /// the receivers accepted a batch.
+    async fn pass_on(
+        &mut self,
+        stream: &mut Stream,
+        lines: &mut Lines,
+        queue: &mut LineQueue<Position>,
+        mut may_run: bool,
+    ) -> Option<Result<End, Problem>> {
         loop {
-            let taken = take(&mut stream, &mut lines, &mut batches).await;
+            let taken = self.take(stream, lines, queue).await;
             self.reader.figures.unreadable.fetch_add(std::mem::take(&mut lines.unreadable), Relaxed);
-            let was_full = batches.is_full();
-            let has_ended = !was_full && !follows && stream.end == Some(End::Finished);
-            if !self.deliver(&mut batches, has_ended).await {
-                return Ok((End::Stopped, lines));
+            let was_full = queue.is_full();
+            if !self.deliver(queue, Release::Finished).await {
+                return None;
             }
-            taken?;
+            if let Err(problem) = taken {
+                return Some(Err(problem));
+            }
+            if self.reader.stop.is_cancelled() {
+                return Some(Ok(End::Stopped));
+            }
             if was_full {
                 continue;
             }
             if let Some(end) = stream.end.take() {
-                // Lines that wait for others are read again.
-                return Ok((end, lines));
+                return Some(Ok(end));
             }
-            let patience = batches.patience(Instant::now()).unwrap_or(self.silence);
+            let deadline = queue.deadline().unwrap_or_else(|| Instant::now() + self.silence);
             tokio::select! {
-                () = self.reader.stop.cancelled() => return Ok((End::Stopped, lines)),
-                () = self.gone.cancelled(), if follows => return Ok((End::Later, lines)),
+                () = self.reader.stop.cancelled() => {}
+                () = self.gone.cancelled(), if may_run => {
+                    // The answer may still have the last lines of a container that is removed.
+                    let container = self.reader.unless_stopped(self.inspect()).await;
+                    if matches!(container, Some(Ok(container)) if container.state.running) {
+                        return Some(Ok(End::Later));
+                    }
+                    may_run = false;
+                }
                 () = stream.wait() => {}
                 // A stream that stays silent may be broken.
-                () = tokio::time::sleep(patience) => if batches.is_empty() {
-                    return Ok((End::Later, lines));
+                () = tokio::time::sleep_until(deadline) => if queue.is_empty() {
+                    return Some(Ok(End::Later));
                 }
             }
         }
+    }
+
+    /// Takes the lines that are here already, until the batch is full.
+    async fn take(
+        &self,
+        stream: &mut Stream,
+        lines: &mut Lines,
+        queue: &mut LineQueue<Position>,
+    ) -> Result<(), Problem> {
+        let labels = self.labels.borrow().clone();
+        let shows_earlier = !self.has_delivered && self.reader.fanout.remembers();
+        while !queue.is_full() || !lines.is_between() {
+            if let Some(line) = lines.next()? {
+                add(queue, line, &labels, shows_earlier);
+                continue;
+            }
+            // A timeout of zero returns what is ready.
+            let _ = timeout(Duration::ZERO, stream.wait()).await;
+            if stream.received.is_empty() {
+                break;
+            }
+            lines.push(&std::mem::take(&mut stream.received), now_ns());
+        }
+        Ok(())
     }
 
     /// Delivers the lines without a line break at the end of a log.
-    async fn finish(&mut self, mut lines: Lines) -> bool {
-        let mut batches = Batches::default();
-        lines.finish().into_iter().for_each(|line| batches.add(line));
-        self.deliver(&mut batches, true).await
+    async fn finish(&mut self) -> bool {
+        let (mut queue, labels) = (LineQueue::new(self.reader.key), self.labels.borrow().clone());
+        if let Some(position) = self.position {
+            // An equal line with the same time may be delivered already.
+            (0..position.nth).for_each(|_| queue.skip(position.last_ns));
+        }
+        for line in self.unended.take().map(|mut lines| lines.finish()).unwrap_or_default() {
+            add(&mut queue, line, &labels, false);
+        }
+        self.deliver(&mut queue, Release::All).await
     }
 
-    /// Delivers the lines that do not wait for others. Returns false if the follower was stopped
-    /// before the receivers accepted them.
-    async fn deliver(&mut self, batches: &mut Batches, has_ended: bool) -> bool {
-        let labels = self.labels.borrow().clone();
-        while let Some(offer) = batches.offer(&self.reader.fanout, &labels, self.reader.key, has_ended) {
-            if let Some(earlier) = batches.earlier(&labels, self.reader.key) {
-                self.reader.fanout.remember(&earlier);
+    /// Delivers the next batch, if there is one. Returns false if the follower was stopped before the receivers accepted it.
+    async fn deliver(&mut self, queue: &mut LineQueue<Position>, release: Release) -> bool {
+        if let Some(batch) = queue.take(&self.reader.fanout, release) {
+            if !self.reader.deliver(&batch).await {
+                return false;
             }
-            if !offer.batch.is_empty() {
-                if !self.reader.deliver(&offer.batch).await {
-                    return false;
-                }
-                self.has_delivered = true;
-            }
-            batches.handle_delivered(offer.lines);
-            if let Some(position) = offer.behind {
-                self.position = Some(position);
-                self.reader.progress(position).await;
-            }
+            self.has_delivered = true;
+        }
+        if let Some(position) = queue.position().copied().filter(|position| self.position != Some(*position))
+        {
+            self.position = Some(position);
+            self.save().await;
         }
         true
     }
-}
 
-/// The body of an answer.
-struct Stream {
-    body: Incoming,
-    /// The part that was received last.
-    received: Bytes,
-    /// Set when the stream has ended.
-    end: Option<End>,
-}
-
-impl Stream {
-    fn new(body: Incoming) -> Self {
-        Stream { body, received: Bytes::new(), end: None }
-    }
-
-    /// Waits until there is something in `received`, or the stream has ended. This function is
-    /// cancel-safe.
-    async fn wait(&mut self) {
-        while self.received.is_empty() && self.end.is_none() {
-            match self.body.frame().await {
-                Some(Ok(frame)) => self.received = frame.into_data().unwrap_or_default(),
-                Some(Err(error)) => {
-                    tracing::debug!(%error, "the stream has broken off, it is opened again");
-                    self.end = Some(End::Later);
-                }
-                None => self.end = Some(End::Finished),
-            }
-        }
+    async fn save(&self) {
+        let labels = Some(self.labels.borrow().clone());
+        self.reader.progress(Saved { position: self.position.unwrap_or_default(), labels }).await;
     }
 }
 
-/// Takes the lines that are here already, until the batch is full.
-async fn take(stream: &mut Stream, lines: &mut Lines, batches: &mut Batches) -> Result<(), Problem> {
-    while !batches.is_full() || !lines.is_between() {
-        if let Some(line) = lines.next()? {
-            batches.add(line);
-            continue;
-        }
-        // A timeout of zero returns what is ready.
-        let _ = timeout(Duration::ZERO, stream.wait()).await;
-        if stream.received.is_empty() {
-            break;
-        }
-        let now_ns = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
-        lines.push(&std::mem::take(&mut stream.received), now_ns);
+/// Adds a line to the queue. Empty lines are left out, as in Alloy, and those that a rule drops.
+fn add(queue: &mut LineQueue<Position>, line: Line, labels: &Streams, shows_earlier: bool) {
+    let Line { source, time_ns, mut text, behind, is_new } = line;
+    // Terminals add a carriage return.
+    text.truncate(text.len() - usize::from(text.ends_with(b"\r")));
+    match labels.labels(source).filter(|_| !text.is_empty()) {
+        Some(labels) if is_new => queue.push(labels, time_ns, text),
+        Some(labels) if shows_earlier => queue.push_earlier(labels, time_ns, text),
+        Some(_) => queue.skip(time_ns),
+        None => {}
     }
-    Ok(())
+    if let Some(behind) = behind.filter(|_| is_new) {
+        queue.mark(behind);
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 
 use super::pieces::{CHUNK_BYTES, Piece, Pieces, Source, StreamItem};
-use super::position::{Position, Times};
+use super::position::Position;
+use alloy_component::log_source::EqualTimes;
 use alloy_docker_client::Problem;
 
 /// The length at which a line is cut; the rest is another line.
@@ -28,7 +29,7 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct Lines {
     pieces: Pieces,
-    times: Times,
+    times: EqualTimes,
     /// The position up to which the log was read before; `None` after it was reached.
     until: Option<Position>,
     /// The last piece: its timestamp, its number among those with this timestamp, and its length.
@@ -58,7 +59,7 @@ impl Lines {
     pub(super) fn new(until: Option<Position>, has_terminal: bool) -> Self {
         Lines {
             pieces: Pieces::new(has_terminal),
-            times: Times::default(),
+            times: EqualTimes::default(),
             until,
             last: None,
             max_ns: until.map_or(i64::MIN, |until| until.max_ns),
@@ -88,6 +89,11 @@ impl Lines {
     /// True if reading can continue after the line that was returned last.
     pub(super) fn is_between(&self) -> bool {
         self.ready.is_empty()
+    }
+
+    /// True if [`Lines::finish`] may return lines.
+    pub(super) fn has_unended(&self) -> bool {
+        self.begun.iter().any(Option::is_some) || !self.pieces.is_empty()
     }
 
     /// Returns the lines without a line break at the end of the log. The container must have ended.

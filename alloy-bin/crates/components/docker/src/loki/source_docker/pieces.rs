@@ -82,6 +82,10 @@ impl Pieces {
         self.now_ns = now_ns;
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.buffer.is_empty()
+    }
+
     /// Puts text back that belongs to the next piece.
     pub(super) fn put_back(&mut self, text: &[u8], is_whole: bool) {
         let rest = std::mem::take(&mut self.buffer);

@@ -4,19 +4,16 @@
 //! So a position names the last piece that was read: its timestamp, and the number of pieces with
 //! this timestamp up to it. Reading continues some time before it, and skips what was already read.
 
-use std::collections::VecDeque;
-
 use serde::{Deserialize, Serialize};
+
+use super::containers::Streams;
 
 /// The time before the last piece at which reading starts. The pieces of stdout and stderr are
 /// stamped separately, so they may be slightly out of order.
 const MARGIN_NS: i64 = 1_000_000_000;
 
-/// The number of recent timestamps that are remembered to count equal ones.
-const TIMES: usize = 64;
-
-/// The position after the last piece that was read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// The position after the last piece that was read. The default is the beginning of the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
     /// The timestamp of the last piece, in nanoseconds since the Unix epoch.
     pub(super) last_ns: i64,
@@ -41,23 +38,15 @@ impl Position {
     }
 }
 
-/// Counts the pieces with equal timestamps.
-#[derive(Debug, Default)]
-pub(super) struct Times(VecDeque<(i64, u32)>);
-
-impl Times {
-    /// Returns the number of pieces with this timestamp, including the new one.
-    pub(super) fn count(&mut self, time_ns: i64) -> u32 {
-        if let Some((_, count)) = self.0.iter_mut().rev().find(|(time, _)| *time == time_ns) {
-            *count += 1;
-            return *count;
-        }
-        if self.0.len() == TIMES {
-            self.0.pop_front();
-        }
-        self.0.push_back((time_ns, 1));
-        1
-    }
+/// The state of a container in the component's file.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Saved {
+    #[serde(flatten)]
+    pub(super) position: Position,
+    /// The labels of the lines, while the container is a target. If it ends while the agent is away, discovery does not
+    /// name it again, and the rest of its log is read with these.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) labels: Option<Streams>,
 }
 
 #[cfg(test)]
@@ -65,12 +54,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_times_are_counted_also_when_others_lie_between() {
-        let mut times = Times::default();
-        let counts: Vec<u32> = [5, 6, 6, 5, 7, 6].into_iter().map(|time| times.count(time)).collect();
-        assert_eq!(counts, [1, 1, 2, 2, 1, 3]);
-        (100..100 + TIMES as i64).for_each(|time| assert_eq!(times.count(time), 1));
-        assert_eq!(times.count(5), 1);
+    fn a_position_is_read_with_and_without_labels() {
+        let old = r#"{"last_ns":1700000000000000001,"nth":1,"max_ns":2,"from_ns":3}"#;
+        let mut saved: Saved = serde_json::from_str(old).unwrap();
+        assert_eq!((saved.position.last_ns, &saved.labels), (1_700_000_000_000_000_001, &None));
+        saved.labels = Some(super::super::containers::tests::streams("a", "b"));
+        let new = serde_json::to_string(&saved).unwrap();
+        assert_eq!(serde_json::from_str::<Saved>(&new).unwrap(), saved);
+        assert_eq!(serde_json::from_str::<Position>(&new).unwrap(), saved.position);
     }
 
     #[test]

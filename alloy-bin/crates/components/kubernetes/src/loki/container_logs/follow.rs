@@ -14,18 +14,13 @@ use tokio::time::Instant;
 use super::position::{Position, Skip};
 use super::silence::Silence;
 use super::targets::Container;
+use alloy_component::log_source::{LineQueue, Release, is_set_back};
 use alloy_component::readers::Reader;
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Origin};
+use alloy_formats::telemetry::{Labels, Origin};
 use alloy_http::escape;
 use alloy_kube_client::{Api, Backoff, Lines, Meta, Problem, null_is_empty};
+use alloy_system::now_ns;
 
-/// The maximum number of lines and bytes in a batch. A batch contains the lines that are available
-/// at once.
-const BATCH_LINES: usize = 2000;
-const BATCH_BYTES: usize = 512 << 10;
-/// The maximum number of already delivered lines that are shown again to receivers that depend on
-/// earlier lines.
-const EARLIER_LINES: usize = 1 << 15;
 /// The time to wait for the last lines of a batch that must be identical to the batch of another
 /// node.
 const REPEAT_PATIENCE: Duration = Duration::from_secs(2);
@@ -104,13 +99,15 @@ enum End {
     Stopped,
 }
 
-/// Lines that were available at the same time.
-struct Gathered {
-    entries: Vec<LogEntry>,
-    /// Preceding lines that were already delivered, if a receiver has to know them.
-    earlier: Vec<LogEntry>,
-    /// True if the stream was interrupted after these lines.
-    is_broken: bool,
+/// One response with a log.
+struct Response {
+    lines: Lines,
+    skip: Skip,
+    queue: LineQueue<Position>,
+    /// The position after the last line in the queue.
+    behind: Position,
+    /// The labels of the lines in the queue.
+    labels: Labels,
 }
 
 impl Follower {
@@ -199,101 +196,125 @@ impl Follower {
         self.api.get(&self.container.path()).await
     }
 
-    async fn open(&self, which: Which) -> Result<Lines, Problem> {
+    /// Requests the log with these further parameters.
+    async fn open(&self, parameters: &str) -> Result<Lines, Problem> {
         let _turn = self.begins.acquire().await;
-        let which = if which == Which::Previous { "previous=true" } else { "follow=true" };
-        let mut path = format!(
-            "{}/log?container={}&timestamps=true&{which}",
-            self.container.path(),
-            escape(&self.container.name)
-        );
-        if let Some(position) = self.position.filter(|position| position.nth > 0) {
-            path.push_str(&format!("&sinceTime={}", escape(&position.since())));
+        let (pod, container) = (self.container.path(), escape(&self.container.name));
+        self.api.stream(&format!("{pod}/log?container={container}&timestamps=true{parameters}")).await
+    }
+
+    /// Requests the log from the position on.
+    async fn resume(&mut self, which: Which) -> Result<Lines, Problem> {
+        let parameter = if which == Which::Previous { "&previous=true" } else { "&follow=true" };
+        let Some(position) = self.position.filter(|position| position.nth > 0) else {
+            return self.open(parameter).await;
+        };
+        if !is_set_back(position.last_ns, position.max_ns, now_ns()) {
+            return self.open(&format!("{parameter}&sinceTime={}", escape(&position.since()))).await;
         }
-        self.api.stream(&path).await
+        // Times say nothing about the order of lines. If the last line was rotated away, all that are left are new.
+        let mut lines = self.open(if which == Which::Previous { parameter } else { "" }).await?;
+        let mut is_there = false;
+        while !is_there && let Some(line) = lines.next().await? {
+            is_there = split(&line).is_some_and(|(time_ns, _)| time_ns == position.last_ns);
+        }
+        if !is_there {
+            self.position = Some(Position { restarts: position.restarts, ..Position::default() });
+        }
+        self.open(parameter).await
     }
 
     /// Reads one log until its stream ends.
     async fn read(&mut self, which: Which) -> Result<End, Problem> {
-        let Some(lines) = self.reader.unless_stopped(self.open(which)).await else { return Ok(End::Stopped) };
-        let mut lines = lines?;
+        let stop = self.reader.stop.clone();
+        let Some(lines) = stop.run_until_cancelled(self.resume(which)).await else { return Ok(End::Stopped) };
+        let (lines, behind) = (lines?, self.position.unwrap_or_default());
         self.reader.tell(None).await;
-        let mut skip = Skip::until(self.position.unwrap_or_default());
-        let mut earlier = Vec::new();
-        loop {
+        let (queue, labels) = (LineQueue::new(self.reader.key), self.labels.borrow().clone());
+        let mut response = Response { lines, skip: Skip::until(behind), queue, behind, labels };
+        let end = loop {
             let (patience, asked) = (self.silence.patience(), Instant::now());
-            let next = tokio::time::timeout(patience, lines.next());
-            let first = match self.reader.unless_stopped(next).await {
-                None => return Ok(End::Stopped),
-                Some(Ok(Ok(Some(first)))) => first,
-                Some(Ok(Ok(None))) => return Ok(End::Finished),
+            let held_until = response.queue.deadline();
+            let next = tokio::time::timeout_at(held_until.unwrap_or(asked + patience), response.lines.next());
+            let mut is_whole = true;
+            match stop.run_until_cancelled(next).await {
+                None => break End::Stopped,
+                Some(Ok(Ok(Some(first)))) => {
+                    self.silence.heard(asked.elapsed());
+                    if !self.relabel(&mut response).await {
+                        return Ok(End::Stopped);
+                    }
+                    is_whole = self.gather(first, &mut response).await;
+                }
+                Some(Ok(Ok(None))) => break End::Finished,
                 Some(Ok(Err(problem))) => {
                     self.note_break(&problem);
-                    return Ok(End::Later);
+                    break End::Later;
                 }
+                Some(Err(_)) if held_until.is_some() => {}
                 Some(Err(_)) => {
                     self.silence.heard_nothing(patience);
-                    return Ok(End::Later);
+                    break End::Later;
                 }
-            };
-            self.silence.heard(asked.elapsed());
-            let gathered = self.gather(first, &mut lines, &mut skip).await;
-            let Gathered { entries, earlier: more, is_broken } = gathered;
-            earlier.extend(more);
-            earlier.drain(..earlier.len().saturating_sub(EARLIER_LINES));
-            if !entries.is_empty() && !earlier.is_empty() {
-                self.remember(std::mem::take(&mut earlier));
             }
-            if !entries.is_empty() && !self.deliver(entries).await {
+            let release = if self.repeats.is_empty() { Release::Finished } else { Release::All };
+            if !self.deliver(&mut response.queue, release).await {
                 return Ok(End::Stopped);
             }
-            if is_broken {
-                return Ok(End::Later);
+            if !is_whole {
+                break End::Later;
             }
-        }
+        };
+        // The log of a deleted pod cannot be read again.
+        Ok(if self.deliver(&mut response.queue, Release::All).await { end } else { End::Stopped })
     }
 
     fn note_break(&self, problem: &Problem) {
         tracing::debug!(component_id = %self.reader.component, container = self.container.title(), error = %problem, "the stream has broken off, it is opened again");
     }
 
-    /// Returns this line together with the lines that are already available. If the batch must be
-    /// identical to an earlier one, the function waits until it has the same number of lines.
-    async fn gather(&self, first: Bytes, lines: &mut Lines, skip: &mut Skip) -> Gathered {
+    /// Switches to the current labels. A batch has one stream, so lines with other labels are delivered first. Returns false
+    /// if the follower was stopped meanwhile.
+    async fn relabel(&mut self, response: &mut Response) -> bool {
+        let labels = self.labels.borrow().clone();
+        let before = std::mem::replace(&mut response.labels, labels);
+        before == response.labels || self.deliver(&mut response.queue, Release::All).await
+    }
+
+    /// Adds this line to the queue, together with the lines that are already available. If the batch must be identical to
+    /// an earlier one, the function waits until it has the same number of lines. Returns false if the stream has broken off.
+    async fn gather(&self, first: Bytes, response: &mut Response) -> bool {
+        let Response { lines, skip, queue, behind, labels } = response;
         let wanted = self.repeats.front().map(|lines| *lines as usize);
         let deadline = Instant::now() + REPEAT_PATIENCE;
-        let (mut entries, mut bytes, mut next, mut is_broken) = (Vec::new(), 0, Some(first), false);
         // The receivers have already seen the lines that precede later batches.
         let is_new_to_them = self.sequence == 0 && self.reader.fanout.remembers();
-        let mut earlier = Vec::new();
+        let mut next = Some(first);
         while let Some(line) = next {
-            bytes += line.len();
-            match entry(&line) {
+            match split(&line) {
                 None => {
                     // This is a message of the kubelet, for example that it can't read the log.
                     self.reader.figures.unreadable.fetch_add(1, Relaxed);
                     tracing::debug!(component_id = %self.reader.component, container = self.container.title(), line = %String::from_utf8_lossy(&line), "a line without a time");
                 }
-                Some(entry) if skip.skips(entry.timestamp_ns) => {
-                    earlier.extend(Some(entry).filter(|_| is_new_to_them));
+                Some((time_ns, text)) if !skip.skips(time_ns) => {
+                    behind.take(time_ns);
+                    queue.push(labels, time_ns, text);
+                    queue.mark(*behind);
                 }
-                Some(entry) => entries.push(entry),
+                Some((time_ns, text)) if is_new_to_them => queue.push_earlier(labels, time_ns, text),
+                Some((time_ns, _)) => queue.skip(time_ns),
             }
-            let is_full = match wanted {
-                Some(wanted) => entries.len() >= wanted,
-                None => entries.len() >= BATCH_LINES || bytes >= BATCH_BYTES,
-            };
-            if is_full {
+            if wanted.map_or(queue.is_full(), |wanted| queue.len() >= wanted) {
                 break;
             }
             next = match lines.ready() {
-                None if wanted.is_some() && !entries.is_empty() => {
+                None if wanted.is_some() && !queue.is_empty() => {
                     match tokio::time::timeout_at(deadline, lines.next()).await {
                         Ok(Ok(next)) => next,
                         Ok(Err(problem)) => {
                             self.note_break(&problem);
-                            is_broken = true;
-                            None
+                            return false;
                         }
                         Err(_) => None,
                     }
@@ -301,43 +322,29 @@ impl Follower {
                 ready => ready,
             };
         }
-        Gathered { entries, earlier, is_broken }
+        true
     }
 
-    /// Shows the receivers lines that were delivered before the agent was started, or by another
-    /// agent.
-    fn remember(&self, entries: Vec<LogEntry>) {
-        let taken_ns = entries.last().map_or(0, |entry| entry.timestamp_ns);
-        let streams = vec![LogStream { labels: self.labels.borrow().clone(), entries }];
-        self.reader.fanout.remember(&LogBatch { streams, lane: self.reader.key, taken_ns, origin: None });
-    }
-
-    /// Delivers a batch. Returns false if the follower was stopped before the batch was accepted.
-    async fn deliver(&mut self, entries: Vec<LogEntry>) -> bool {
-        let before = self.position.unwrap_or_default();
-        let mut behind = before;
-        entries.iter().for_each(|entry| behind.take(entry.timestamp_ns));
-        let base_ns = entries.first().map_or(0, |entry| entry.timestamp_ns);
-        let count = entries.len();
-        let origin = self.period.map(|period| Origin {
+    /// Delivers the next batch, if there is one. Returns false if the follower was stopped before the batch was accepted.
+    async fn deliver(&mut self, queue: &mut LineQueue<Position>, release: Release) -> bool {
+        let Some(mut batch) = queue.take(&self.reader.fanout, release) else { return true };
+        batch.origin = self.period.map(|period| Origin {
             component: self.reader.component.clone(),
             key: self.reader.key,
             tenure: period,
             sequence: self.sequence,
-            base_ns,
-            batch: before.encode(count as u32),
+            base_ns: batch.streams[0].entries[0].timestamp_ns,
+            batch: self.position.unwrap_or_default().encode(batch.len() as u32),
         });
-        let streams = vec![LogStream { labels: self.labels.borrow().clone(), entries }];
-        // The time does not come from the clock, because lines that are read again must result in
-        // the same batch.
-        let batch = LogBatch { streams, lane: self.reader.key, taken_ns: behind.max_ns, origin };
         if !self.reader.deliver(&batch).await {
             return false;
         }
         self.repeats.pop_front();
         self.sequence += 1;
-        self.position = Some(behind);
-        self.reader.progress(behind).await;
+        if let Some(behind) = queue.position().copied() {
+            self.position = Some(behind);
+            self.reader.progress(behind).await;
+        }
         true
     }
 }
@@ -348,16 +355,11 @@ pub(super) async fn can_read(api: &Api, container: &Container) -> bool {
     api.get::<Pod>(&container.path()).await.is_ok() && api.stream(&log).await.is_ok()
 }
 
-/// Parses a line of the form `2026-01-01T00:00:00.000000001Z the line`.
-fn entry(line: &Bytes) -> Option<LogEntry> {
+/// Returns the time and the text of a line of the form `2026-01-01T00:00:00.000000001Z the line`.
+fn split(line: &Bytes) -> Option<(i64, Bytes)> {
     let end = memchr::memchr(b' ', line).unwrap_or(line.len());
     let time: jiff::Timestamp = std::str::from_utf8(&line[..end]).ok()?.parse().ok()?;
-    let text = line.slice((end + 1).min(line.len())..);
-    let text = match std::str::from_utf8(&text) {
-        Ok(_) => text,
-        Err(_) => String::from_utf8_lossy(&text).into_owned().into(),
-    };
-    Some(LogEntry::new(i64::try_from(time.as_nanosecond()).ok()?, text))
+    Some((i64::try_from(time.as_nanosecond()).ok()?, line.slice((end + 1).min(line.len())..)))
 }
 
 #[cfg(test)]
@@ -367,9 +369,8 @@ mod tests {
     #[test]
     fn a_line_has_a_time_and_a_text() {
         let check = |line: &'static str, expected: Option<(i64, &str)>| {
-            let found = entry(&Bytes::from_static(line.as_bytes()));
-            let found =
-                found.map(|entry| (entry.timestamp_ns, String::from_utf8(entry.line.to_vec()).unwrap()));
+            let found = split(&Bytes::from_static(line.as_bytes()));
+            let found = found.map(|(time, text)| (time, String::from_utf8(text.to_vec()).unwrap()));
             assert_eq!(found, expected.map(|(time, text)| (time, text.to_owned())), "{line}");
         };
         check("2023-11-14T22:13:20.000000001Z a  b", Some((1_700_000_000_000_000_001, "a  b")));

@@ -83,9 +83,7 @@ pub(super) fn batch<'e>(
             streams.entry(&event.involved_object.namespace).or_default().push(entry);
         }
     }
-    // The time does not come from the clock, because events that are read again after a crash must
-    // result in the same batch.
-    let taken_ns = streams.values().flatten().map(|entry| entry.timestamp_ns).max().unwrap_or_default();
+    let taken_ns = alloy_system::now_ns();
     let stream = |(namespace, entries)| {
         let labels = Labels::new([("namespace", namespace), ("job", shape.job.as_str()), ("instance", id)]);
         LogStream { labels, entries }

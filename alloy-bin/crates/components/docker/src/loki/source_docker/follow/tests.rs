@@ -16,10 +16,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Following {
     receiver: Arc<LogSink>,
-    events: mpsc::Receiver<(u64, Event<Position>)>,
+    events: mpsc::Receiver<(u64, Event<Saved>)>,
     stop: CancellationToken,
     gone: CancellationToken,
-    task: tokio::task::JoinHandle<Option<Position>>,
+    task: tokio::task::JoinHandle<Option<Saved>>,
 }
 
 /// Follows the container `c` of this engine.
@@ -47,6 +47,8 @@ fn follow(url: &str, position: Option<Position>) -> Following {
         position,
         has_delivered: false,
         read_run: None,
+        is_damaged: false,
+        unended: None,
     };
     Following { receiver, events, stop, gone, task: tokio::spawn(follower.run()) }
 }
@@ -85,7 +87,7 @@ async fn a_log_is_read_on_at_the_line_over_restarts_of_container_and_engine() {
     assert_eq!(taken, expected, "{:?}", server.mistakes());
     assert_eq!(server.mistakes(), [""; 0]);
     following.stop.cancel();
-    let position = following.task.await.unwrap();
+    let position = following.task.await.unwrap().map(|saved| saved.position);
     let last_ns = 1_700_000_000_000_000_004;
     assert_eq!(position, Some(Position { last_ns, nth: 1, max_ns: last_ns, from_ns: last_ns, end: None }));
     let mut troubles = Vec::new();
@@ -132,4 +134,24 @@ async fn lines_before_an_error_of_the_engine_are_delivered() {
     assert_eq!(trouble, "the engine cannot read the log: Error grabbing logs: EOF");
     following.stop.cancel();
     following.task.await.unwrap();
+}
+
+#[tokio::test]
+async fn reading_continues_after_a_damaged_place() {
+    let damage = String::from_utf8(frame(3, "Error grabbing logs: invalid character\n")).unwrap();
+    let server = Scripted::start([
+        ("/json", 200, container(true, 1)),
+        ("/logs?", 200, lines(1..=2) + &damage),
+        ("/json", 200, container(true, 1)),
+        ("&tail=1", 200, lines(5..=5)),
+        ("&tail=8", 200, damage.clone()),
+        ("&tail=4", 200, damage.clone()),
+        ("&tail=2", 200, lines(4..=5)),
+        ("&tail=3", 200, damage),
+        ("&follow=1&since=1699999999&tail=2", 200, lines(4..=5)),
+    ]);
+    let server = server.await.unwrap();
+    let following = follow(&server.url(), None);
+    assert_eq!(following.receiver.lines(4).await, ["line 1", "line 2", "line 4", "line 5"]);
+    assert_eq!(server.mistakes(), [""; 0]);
 }
