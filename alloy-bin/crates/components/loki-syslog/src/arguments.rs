@@ -9,8 +9,9 @@ use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_go_compat::address::is_listen_address;
 use alloy_relabel::Rules;
 use alloy_server::TlsBlock;
+use jiff::tz::TimeZone;
 
-use crate::message::{Cisco, Format};
+use crate::message::{Cisco, Dialect, Format};
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -34,8 +35,6 @@ pub(crate) struct Socket {
     pub(crate) idle_timeout: Duration,
     /// The number of datagrams that can wait.
     pub(crate) queue: usize,
-    /// The number of senders whose names are remembered.
-    pub(crate) names: usize,
     pub(crate) bytes_max: usize,
     /// The byte that ends a message without a length.
     pub(crate) end: u8,
@@ -52,8 +51,7 @@ pub(crate) enum Protocol {
 /// The arguments for the conversion of messages to lines.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Reading {
-    pub(crate) format: Format,
-    pub(crate) cisco: Cisco,
+    pub(crate) dialect: Dialect,
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) label_structured_data: bool,
     pub(crate) use_incoming_timestamp: bool,
@@ -66,7 +64,8 @@ const LENGTHS: std::ops::RangeInclusive<usize> = 64..=16 << 20;
 /// The default of `max_message_length`, as in Alloy.
 const LENGTH: usize = 8192;
 const IDLE: Duration = Duration::from_secs(120);
-/// The limit of `udp_queue_size` and `udp_host_cache_size`.
+/// The default of `udp_queue_size`, and its limit.
+const UDP_QUEUE: usize = 10;
 const UDP_MAX: usize = 100_000;
 
 impl Decode for Arguments {
@@ -97,8 +96,7 @@ impl Decode for Listener {
         // Times without a year get the one that is closest: Loki would refuse the year 0.
         let _: bool = body.optional("rfc3164_default_to_current_year", false);
         let reading = Reading {
-            format,
-            cisco: cisco.unwrap_or_default(),
+            dialect: Dialect { format, cisco: cisco.unwrap_or_default(), zones: zones(body) },
             labels: body.optional("labels", BTreeMap::new()),
             label_structured_data: body.optional("label_structured_data", false),
             use_incoming_timestamp: body.optional("use_incoming_timestamp", false),
@@ -111,30 +109,43 @@ impl Decode for Listener {
             address,
             protocol,
             tls,
-            idle_timeout: body.optional("idle_timeout", IDLE),
-            queue: body.optional("udp_queue_size", 10),
-            names: body.optional("udp_host_cache_size", 128),
-            // Zero stands for the default, as in Alloy.
-            bytes_max: match body.optional("max_message_length", LENGTH) {
-                0 => LENGTH,
-                length => length,
-            },
+            idle_timeout: unless_zero(body.optional("idle_timeout", IDLE), IDLE),
+            queue: unless_zero(body.optional("udp_queue_size", UDP_QUEUE), UDP_QUEUE),
+            bytes_max: unless_zero(body.optional("max_message_length", LENGTH), LENGTH),
             end,
             format,
         };
-        if socket.idle_timeout.is_zero() {
-            body.error_at("idle_timeout", "must be above zero");
-        }
+        // All listeners share one cache of names, which is larger.
+        let _: usize = body.optional("udp_host_cache_size", 128);
         if !LENGTHS.contains(&socket.bytes_max) {
             let message = format!("must be between {} and {} bytes", LENGTHS.start(), LENGTHS.end());
             body.error_at("max_message_length", message);
         }
-        for (name, size) in [("udp_queue_size", socket.queue), ("udp_host_cache_size", socket.names)] {
-            if !(1..=UDP_MAX).contains(&size) {
-                body.error_at(name, format!("must be between 1 and {UDP_MAX}"));
-            }
+        if socket.queue > UDP_MAX {
+            body.error_at("udp_queue_size", format!("must be at most {UDP_MAX}"));
         }
         Listener { socket, reading }
+    }
+}
+
+/// Zero stands for the default, as in Alloy. Its converter writes zeros for arguments that are not set.
+fn unless_zero<T: Default + PartialEq>(value: T, default: T) -> T {
+    if value == T::default() { default } else { value }
+}
+
+/// Returns the time zones in which a time without a zone may be.
+fn zones(body: &mut Body<'_>) -> Vec<TimeZone> {
+    let name: String = body.optional("rfc3164_timezone", String::new());
+    match name.as_str() {
+        "" => vec![TimeZone::UTC, TimeZone::system()],
+        "Local" => vec![TimeZone::system()],
+        name => vec![TimeZone::get(name).unwrap_or_else(|_| {
+            body.error_at(
+                "rfc3164_timezone",
+                "must be a time zone such as \"Europe/Berlin\", \"UTC\" or \"Local\"",
+            );
+            TimeZone::UTC
+        })],
     }
 }
 
@@ -149,12 +160,12 @@ fn check(body: &mut Body<'_>, format: Format, has_raw: bool, has_cisco: bool) {
     only("rfc3164_cisco_components", has_cisco, Format::Rfc3164);
     if format == Format::Raw {
         for name in ["use_rfc5424_message", "use_incoming_timestamp", "rfc3164_default_to_current_year"] {
-            if body.has(name) {
+            if body.optional(name, false) {
                 body.error_at(name, format!("{name} has no effect on syslog_format = \"raw\"; leave it out"));
             }
         }
     }
-    if format != Format::Rfc5424 && body.has("rfc5424_allow_empty_msg") {
+    if format != Format::Rfc5424 && body.optional("rfc5424_allow_empty_msg", false) {
         body.error_at("rfc5424_allow_empty_msg", "needs syslog_format = \"rfc5424\"");
     }
 }

@@ -1,41 +1,42 @@
 //! Converts messages to lines with labels, and forwards them.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use twox_hash::XxHash64;
 
-use alloy_component::{ConsumeError, Current, Fanout, Health};
-use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, metrics};
+use alloy_component::log_source::EqualTimes;
+use alloy_component::{Current, Fanout, Health};
+use alloy_formats::telemetry::{Labels, LogBatch, metrics};
 use alloy_relabel::{LabelSet, Rules};
-use alloy_system::UniqueTimes;
+use alloy_system::{Reason, UniqueTimes, discard};
 
 use crate::arguments::Reading;
 use crate::framing::Frame;
+use crate::lanes::{LANES, Lanes, Line};
 use crate::message::{Format, Message};
+use crate::names::SenderNames;
 
-/// The number of batches that can be forwarded at the same time. A sender always has the same lane,
-/// which keeps its lines in order.
-const LANES: usize = 8;
-/// The shortest time between two warnings about messages that were refused.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// The most bytes of a refused message in a warning.
-const SHOWN_MAX: usize = 200;
+/// Loki refuses lines that are further in the future (`creation_grace_period`).
+const AHEAD_NS_MAX: i64 = 600_000_000_000;
+
+const TOO_LONG: Reason = Reason::lost(
+    "message_too_long",
+    "the end of a syslog message was cut off",
+    "Raise max_message_length of the listener.",
+);
 
 /// The part of the component that handles messages.
 pub(crate) struct Intake {
     pub(crate) id: Arc<str>,
-    health: Health,
     now: Current<ActiveSettings>,
-    /// A lock for each lane, which is held while a batch of the lane is forwarded.
-    turns: [tokio::sync::Mutex<()>; LANES],
+    pub(crate) lanes: Lanes,
+    names: SenderNames,
     times: UniqueTimes,
-    warned: Mutex<Option<Instant>>,
+    /// The timestamps of all senders, because their lines may be in one stream.
+    incoming_times: Mutex<EqualTimes>,
     pub(crate) metrics: SyslogMetrics,
 }
 
@@ -52,8 +53,8 @@ metrics! {
     pub(crate) struct SyslogMetrics {
         /// Lines that were forwarded.
         entries: AtomicU64 = counter("loki_source_syslog_entries_total"),
-        /// Messages that were refused: they are no syslog.
-        refused: AtomicU64 = counter("loki_source_syslog_parsing_errors_total"),
+        /// Messages without a priority, or with an error in their header. They are forwarded.
+        malformed: AtomicU64 = counter("loki_source_syslog_parsing_errors_total"),
         /// Messages without a text.
         empty: AtomicU64 = counter("loki_source_syslog_empty_messages_total"),
         /// Messages that were too long.
@@ -73,22 +74,15 @@ pub(crate) struct Sender {
     pub(crate) names: Arc<str>,
 }
 
-/// The lines of a batch, by their labels.
-#[derive(Default)]
-struct Streams {
-    list: Vec<LogStream>,
-    places: HashMap<Labels, usize>,
-}
-
 impl Intake {
     pub(crate) fn new(id: Arc<str>, health: Health, now: ActiveSettings) -> Self {
         Intake {
+            lanes: Lanes::new(&id, health),
             id,
-            health,
             now: Current::new(now),
-            turns: std::array::from_fn(|_| tokio::sync::Mutex::default()),
+            names: SenderNames::default(),
             times: UniqueTimes::default(),
-            warned: Mutex::default(),
+            incoming_times: Mutex::default(),
             metrics: SyslogMetrics::default(),
         }
     }
@@ -102,37 +96,41 @@ impl Intake {
         self.now.set(now);
     }
 
-    /// Forwards messages. Returns when the receivers have accepted all of them: until then, the
+    /// Returns the sender with this address. Only rules can make a label of its names.
+    pub(crate) fn sender(&self, address: IpAddr) -> Sender {
+        let names = if self.now().rules.is_empty() { Arc::default() } else { self.names.of(address) };
+        Sender { address, names }
+    }
+
+    /// Forwards messages. Returns when the receivers have accepted all that wait for no continuation: until then, the
     /// sender has to wait.
     pub(crate) async fn take(&self, listener: usize, messages: &[(Sender, Frame)]) {
         let now = self.now();
         let Some(reading) = now.readings.get(listener) else { return };
         let first_ns = self.times.reserve(messages.len());
-        // The messages of one sender stay in order.
-        let mut lanes: [Streams; LANES] = std::array::from_fn(|_| Streams::default());
+        let mut lanes: [Vec<Line>; LANES] = Default::default();
         for ((sender, frame), taken_ns) in messages.iter().zip(first_ns..) {
-            if let Some((labels, entry)) = self.line(&now.rules, reading, sender, frame, taken_ns) {
-                lanes[lane(sender.address)].push(labels, entry);
+            lanes[Lanes::of(sender.address)].extend(self.line(&now.rules, reading, sender, frame, taken_ns));
+        }
+        for (lane, lines) in lanes.into_iter().enumerate().filter(|(_, lines)| !lines.is_empty()) {
+            self.forward(lane, lines).await;
+        }
+    }
+
+    /// Forwards lines whose continuation has not come in time, until the lanes are closed.
+    pub(crate) async fn release_held_lines(&self) {
+        let mut is_open = true;
+        while is_open {
+            is_open = self.lanes.wait_for_held_lines().await;
+            for lane in 0..LANES {
+                self.forward(lane, Vec::new()).await;
             }
         }
-        for (lane, Streams { list: streams, .. }) in lanes.into_iter().enumerate() {
-            if streams.is_empty() {
-                continue;
-            }
-            let key = XxHash64::oneshot(lane as u64, self.id.as_bytes());
-            let batch = LogBatch { streams, lane: key, taken_ns: first_ns, origin: None };
-            let _turn = self.turns[lane].lock().await;
-            let was_refused = AtomicBool::new(false);
-            let refused = |error: &ConsumeError| {
-                was_refused.store(true, Relaxed);
-                self.health.unhealthy(error.to_string());
-            };
-            now.next.deliver(&batch, refused).await;
-            if was_refused.load(Relaxed) {
-                self.health.ok();
-            }
-            self.metrics.entries.fetch_add(batch.len() as u64, Relaxed);
-        }
+    }
+
+    async fn forward(&self, lane: usize, lines: Vec<Line>) {
+        let forwarded = self.lanes.forward(lane, lines, &self.now().next).await;
+        self.metrics.entries.fetch_add(forwarded as u64, Relaxed);
     }
 
     /// Converts a message to a line, or counts why there is none.
@@ -143,29 +141,27 @@ impl Intake {
         sender: &Sender,
         frame: &Frame,
         taken_ns: i64,
-    ) -> Option<(Labels, LogEntry)> {
-        let bytes = match frame {
-            Frame::Whole(bytes) => bytes,
+    ) -> Option<Line> {
+        let (bytes, late_line) = match frame {
+            Frame::Whole(bytes) => (bytes, None),
+            Frame::Late { head, line } => (head, Some(line)),
             Frame::Cut(bytes) => {
                 self.metrics.cut.fetch_add(1, Relaxed);
-                self.warn(sender, "a syslog message is too long and was cut (max_message_length)", "", bytes);
-                bytes
-            }
-            Frame::Stray(bytes) => {
-                self.refuse(sender, "it has neither a priority such as <13> nor a length before it", bytes);
-                return None;
+                discard(
+                    &TOO_LONG,
+                    0,
+                    format_args!("{} has sent more than {} bytes", sender.address, bytes.len()),
+                );
+                (bytes, None)
             }
         };
         let whole = String::from_utf8_lossy(bytes);
         let whole = whole.trim_end_matches(['\n', '\r', '\0']);
-        let message = match Message::read(whole, reading.format, reading.cisco, taken_ns) {
-            Ok(message) => message,
-            Err(reason) => {
-                self.refuse(sender, &reason, bytes);
-                return None;
-            }
-        };
-        if message.text.is_empty() {
+        let message = Message::read(whole, &reading.dialect, taken_ns);
+        if message.is_malformed && late_line.is_none() {
+            self.metrics.malformed.fetch_add(1, Relaxed);
+        }
+        if message.text.is_empty() && late_line.is_none() {
             self.metrics.empty.fetch_add(1, Relaxed);
             if !(reading.allow_empty && message.is_5424) {
                 return None;
@@ -175,45 +171,18 @@ impl Intake {
             self.metrics.dropped.fetch_add(1, Relaxed);
             return None;
         };
-        let text = if reading.use_whole_message && message.is_5424 { whole } else { message.text };
-        let own_ns = message.timestamp_ns.filter(|_| reading.use_incoming_timestamp);
-        Some((labels, LogEntry::new(own_ns.unwrap_or(taken_ns), Bytes::copy_from_slice(text.as_bytes()))))
-    }
-
-    fn refuse(&self, sender: &Sender, reason: &str, message: &[u8]) {
-        self.metrics.refused.fetch_add(1, Relaxed);
-        self.warn(sender, "a syslog message was refused", reason, message);
-    }
-
-    /// Logs a message that was refused or cut. Others are only counted for a while.
-    fn warn(&self, sender: &Sender, what: &str, reason: &str, message: &[u8]) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
-            return;
-        }
-        *warned = Some(Instant::now());
-        let text = String::from_utf8_lossy(&message[..message.len().min(SHOWN_MAX)]);
-        let (component, sender) = (&*self.id, sender.address);
-        tracing::warn!(component_id = component, %sender, reason, message = ?text, "{what}");
-    }
-}
-
-impl Streams {
-    fn push(&mut self, labels: Labels, entry: LogEntry) {
-        let place = *self.places.entry(labels.clone()).or_insert_with(|| {
-            self.list.push(LogStream { labels, entries: Vec::new() });
-            self.list.len() - 1
+        let text = match late_line {
+            Some(line) => line.trim_ascii_end(),
+            None if reading.use_whole_message && message.is_5424 => whole.as_bytes(),
+            None => message.text.as_bytes(),
+        };
+        let is_used =
+            |own_ns: &i64| reading.use_incoming_timestamp && own_ns.saturating_sub(taken_ns) <= AHEAD_NS_MAX;
+        let timestamp_ns = message.timestamp_ns.filter(is_used).map_or(taken_ns, |own_ns| {
+            self.incoming_times.lock().unwrap_or_else(PoisonError::into_inner).separate(own_ns)
         });
-        self.list[place].entries.push(entry);
+        Some((labels, timestamp_ns, Bytes::copy_from_slice(text)))
     }
-}
-
-fn lane(address: IpAddr) -> usize {
-    let hash = match address {
-        IpAddr::V4(address) => XxHash64::oneshot(0, &address.octets()),
-        IpAddr::V6(address) => XxHash64::oneshot(0, &address.octets()),
-    };
-    (hash % LANES as u64) as usize
 }
 
 /// Returns the labels of a line, or `None` if the rules drop it.
@@ -242,7 +211,8 @@ fn labels(rules: &Rules, reading: &Reading, sender: &Sender, message: &Message<'
         .filter(|(_, value)| !value.is_empty())
         .for_each(|(name, value)| set.set(name, value));
     for (id, name, value) in message.data.iter().filter(|_| reading.label_structured_data) {
-        let name = format!("__syslog_message_sd_{}_{name}", id.replace('@', "_"));
+        let name = format!("__syslog_message_sd_{id}_{name}");
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         set.set(name, Cow::Borrowed(value.as_ref()));
     }
     if !rules.apply(&mut set) {

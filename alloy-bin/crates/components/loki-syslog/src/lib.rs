@@ -9,7 +9,8 @@
 //! | `framing.rs` | bytes -> messages: octet counting, line ends |
 //! | `message.rs` | the parts of a message, and the choice of its format |
 //! | `rfc5424.rs`, `rfc3164.rs` | the two formats |
-//! | `intake.rs` | messages -> lines with labels, which are forwarded |
+//! | `intake.rs` | messages -> lines with labels |
+//! | `lanes.rs` | the delivery of the lines |
 //!
 //! Invariant: framing and formats use no socket, no clock and no runtime.
 #![forbid(unsafe_code)]
@@ -17,6 +18,7 @@
 mod arguments;
 mod framing;
 mod intake;
+mod lanes;
 mod message;
 mod names;
 mod rfc3164;

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use jiff::tz::TimeZone;
+
 use crate::{rfc3164, rfc5424};
 
 /// The format in which a listener expects messages.
@@ -22,6 +24,15 @@ pub(crate) struct Cisco {
     pub(crate) hostname: bool,
 }
 
+/// The expectations of a listener about its messages.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Dialect {
+    pub(crate) format: Format,
+    pub(crate) cisco: Cisco,
+    /// The time zones of times without one. The zone that puts a time closest to its arrival is used.
+    pub(crate) zones: Vec<TimeZone>,
+}
+
 /// A parsed message. An empty text means that the part is missing.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Message<'t> {
@@ -37,6 +48,8 @@ pub(crate) struct Message<'t> {
     pub(crate) sequence: &'t str,
     /// True if the message has the form of RFC 5424.
     pub(crate) is_5424: bool,
+    /// True if the priority is missing, or if a header of RFC 5424 has an error.
+    pub(crate) is_malformed: bool,
     pub(crate) text: &'t str,
 }
 
@@ -50,23 +63,27 @@ const FACILITIES: [&str; 24] = [
 ];
 
 impl<'t> Message<'t> {
-    /// Parses a message. `now_ns` is for times without a year. The error is human-readable.
+    /// Parses a message. Everything that is not clearly a part of the header stays in the text. `now_ns` is for times
+    /// without a year or a zone.
     ///
     /// A message of the other format is understood, too: many senders use RFC 3164 unless they are
     /// told otherwise.
-    pub(crate) fn read(text: &'t str, format: Format, cisco: Cisco, now_ns: i64) -> Result<Self, String> {
-        let (priority, rest) = match priority(text) {
-            Some((priority, rest)) => (Some(priority), rest),
-            None if format == Format::Raw => (None, text),
-            None => return Err("it does not begin with a priority such as <13>".to_owned()),
+    pub(crate) fn read(text: &'t str, dialect: &Dialect, now_ns: i64) -> Self {
+        let (priority, rest) = match priority(text.as_bytes()) {
+            Some((priority, rest)) => (Some(priority), &text[text.len() - rest.len()..]),
+            None => (None, text),
         };
-        let message = match (format, rfc5424::parse(rest)) {
-            (Format::Raw, _) => Message { text: rest.trim(), ..Message::default() },
-            (_, Some(Ok(message))) => message,
-            (Format::Rfc5424, Some(Err(reason))) => return Err(format!("it is not RFC 5424: {reason}")),
-            (_, _) => rfc3164::parse(rest, cisco, now_ns),
+        let message = if dialect.format == Format::Raw {
+            Message { text: rest.trim(), ..Message::default() }
+        } else if priority.is_some() {
+            rfc5424::parse(rest).unwrap_or_else(|| rfc3164::parse(rest, dialect, now_ns))
+        } else {
+            // Only a time shows that there is a header at all.
+            let with_header =
+                Some(rfc3164::parse(rest, dialect, now_ns)).filter(|it| it.timestamp_ns.is_some());
+            Message { is_malformed: true, ..with_header.unwrap_or(Message { text, ..Message::default() }) }
         };
-        Ok(Message { priority, ..message })
+        Message { priority, ..message }
     }
 
     pub(crate) fn severity(&self) -> Option<&'static str> {
@@ -79,11 +96,19 @@ impl<'t> Message<'t> {
 }
 
 /// Splits off the priority: `<13>`.
-fn priority(text: &str) -> Option<(u8, &str)> {
-    let (number, rest) = text.strip_prefix('<')?.split_once('>')?;
-    let is_number = matches!(number.len(), 1..=3) && number.bytes().all(|byte| byte.is_ascii_digit());
-    let priority = number.parse().ok().filter(|priority| is_number && *priority < 192)?;
-    Some((priority, rest))
+pub(crate) fn priority(bytes: &[u8]) -> Option<(u8, &[u8])> {
+    let rest = bytes.strip_prefix(b"<")?;
+    let (digits, rest) = rest.split_at(rest.iter().take(3).take_while(|byte| byte.is_ascii_digit()).count());
+    let priority = std::str::from_utf8(digits).ok()?.parse().ok().filter(|priority| *priority < 192)?;
+    Some((priority, rest.strip_prefix(b">")?))
+}
+
+/// Returns true if the word can be the name or the address of a machine.
+pub(crate) fn is_hostname(word: &str) -> bool {
+    let is_name = word.starts_with(char::is_alphanumeric)
+        && word.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '.' | '_' | '/'))
+        && !word.bytes().all(|byte| byte.is_ascii_digit());
+    is_name && word.len() <= 255 || word.parse::<std::net::IpAddr>().is_ok()
 }
 
 #[cfg(test)]

@@ -1,31 +1,94 @@
-//! The names of senders, from the hosts file or from DNS.
+//! The names of senders, from the hosts file or from DNS. No message waits for DNS: until the answer is there, the sender
+//! has no name.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
+use tokio::task::JoinSet;
 
-/// The longest time for a lookup. Messages of the sender wait for it.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const HOSTS: &str = "/etc/hosts";
+/// The longest time for a lookup.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most lookups at the same time; each has a socket. Further senders are looked up at a later message.
+const LOOKUPS_MAX: usize = 256;
+/// The time after which the hosts file is read again, and after which a sender is looked up again.
+const REFRESH: Duration = Duration::from_secs(60);
+/// The least number of senders that are remembered. The most is twice as many, about 3 MiB.
+const SENDERS: usize = 16_384;
 
-/// Returns the names of an address, separated by commas. As in Alloy, names from DNS end with a dot.
-/// Without a name or an answer, the text is empty.
-pub(crate) async fn names(address: IpAddr) -> Arc<str> {
-    let hosts = tokio::fs::read_to_string(HOSTS).await.unwrap_or_default();
-    let known = in_hosts(&hosts, address);
-    if !known.is_empty() {
-        return known.join(",").into();
+/// The names of the recent senders.
+#[derive(Default)]
+pub(crate) struct SenderNames(Mutex<Cache>);
+
+#[derive(Default)]
+struct Cache {
+    recent: HashMap<IpAddr, Known>,
+    /// The senders before `recent` was full.
+    older: HashMap<IpAddr, Known>,
+    /// The text of the hosts file, and the time at which it was read.
+    hosts: Option<(String, Instant)>,
+    lookups: JoinSet<(IpAddr, Option<Vec<String>>)>,
+}
+
+#[derive(Default)]
+struct Known {
+    names: Arc<str>,
+    asked: Option<Instant>,
+}
+
+impl SenderNames {
+    /// Returns the known names of an address, separated by commas. As in Alloy, names from DNS end with a dot.
+    pub(crate) fn of(&self, address: IpAddr) -> Arc<str> {
+        let mut cache = self.cache();
+        while let Some(answer) = cache.lookups.try_join_next() {
+            // Without an answer, a sender keeps its names.
+            if let Ok((address, Some(names))) = answer {
+                cache.known(address).names = names.join(",").into();
+            }
+        }
+        if cache.known(address).asked.is_none_or(|asked| asked.elapsed() >= REFRESH) {
+            cache.ask(address);
+        }
+        cache.known(address).names.clone()
     }
-    // No DNS server knows this machine's own addresses.
-    if address.is_loopback() || address.is_unspecified() {
-        return "localhost".into();
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-    let looked = tokio::time::timeout(LOOKUP_TIMEOUT, look(address)).await;
-    looked.ok().flatten().unwrap_or_default().join(",").into()
+}
+
+impl Cache {
+    fn known(&mut self, address: IpAddr) -> &mut Known {
+        if self.recent.len() >= SENDERS {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.entry(address).or_insert_with(|| self.older.remove(&address).unwrap_or_default())
+    }
+
+    /// Finds the names in the hosts file, or starts a lookup.
+    fn ask(&mut self, address: IpAddr) {
+        self.hosts.take_if(|(_, read)| read.elapsed() >= REFRESH);
+        let read = || (std::fs::read_to_string(HOSTS).unwrap_or_default(), Instant::now());
+        let local = in_hosts(&self.hosts.get_or_insert_with(read).0, address).join(",");
+        if !local.is_empty() {
+            self.known(address).names = local.into();
+        } else if address.is_loopback() || address.is_unspecified() {
+            // No DNS server knows this machine's own addresses.
+            self.known(address).names = "localhost".into();
+        } else if self.lookups.len() < LOOKUPS_MAX {
+            let lookup = async move {
+                (address, tokio::time::timeout(LOOKUP_TIMEOUT, look(address)).await.ok().flatten())
+            };
+            self.lookups.spawn(alloy_system::inherit(lookup));
+        } else {
+            return;
+        }
+        self.known(address).asked = Some(Instant::now());
+    }
 }
 
 /// Returns the names of an address in the text of a hosts file.
@@ -42,35 +105,6 @@ async fn look(address: IpAddr) -> Option<Vec<String>> {
     Some(found.answers().iter().filter_map(|record| name(&record.data)).collect())
 }
 
-/// The names of the latest senders of datagrams.
-pub(crate) struct SenderNames {
-    names: HashMap<IpAddr, (Arc<str>, u64)>,
-    most: usize,
-    /// The number of uses so far. The sender whose last use is the oldest is forgotten first.
-    uses: u64,
-}
-
-impl SenderNames {
-    pub(crate) fn new(most: usize) -> Self {
-        SenderNames { names: HashMap::new(), most, uses: 0 }
-    }
-
-    pub(crate) async fn names(&mut self, address: IpAddr) -> Arc<str> {
-        self.uses += 1;
-        if let Some((names, last)) = self.names.get_mut(&address) {
-            *last = self.uses;
-            return names.clone();
-        }
-        let found = names(address).await;
-        if self.names.len() >= self.most {
-            let oldest = self.names.iter().min_by_key(|(_, (_, last))| *last).map(|(address, _)| *address);
-            oldest.and_then(|oldest| self.names.remove(&oldest));
-        }
-        self.names.insert(address, (found.clone(), self.uses));
-        found
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,9 +116,10 @@ mod tests {
         assert_eq!(in_hosts(hosts, [10, 0, 0, 2].into()), [""; 0]);
     }
 
-    #[tokio::test]
-    async fn this_machine_has_a_name_without_dns() {
-        assert!(names([127, 0, 0, 1].into()).await.contains("localhost"));
-        assert_eq!(&*names([127, 9, 9, 9].into()).await, "localhost");
+    #[test]
+    fn this_machine_has_a_name_without_dns() {
+        let names = SenderNames::default();
+        assert!(names.of([127, 0, 0, 1].into()).contains("localhost"));
+        assert_eq!(&*names.of([127, 9, 9, 9].into()), "localhost");
     }
 }

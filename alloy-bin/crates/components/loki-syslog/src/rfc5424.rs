@@ -5,45 +5,42 @@ use std::borrow::Cow;
 
 use jiff::Timestamp;
 
-use crate::message::Message;
+use crate::message::{Message, is_hostname};
 
 /// The sign for a missing part.
 const NIL: &str = "-";
 
-/// Parses what follows the priority. Returns `None` if it does not begin with a version: then it has
-/// another format. The error is human-readable.
-pub(crate) fn parse(text: &str) -> Option<Result<Message<'_>, String>> {
+/// Parses what follows the priority. Returns `None` if it does not begin with a version and a time: then it has another
+/// format.
+pub(crate) fn parse(text: &str) -> Option<Message<'_>> {
     let (version, rest) = text.split_once(' ')?;
     let is_version = matches!(version.len(), 1..=3) && version.bytes().all(|byte| byte.is_ascii_digit());
-    (is_version && !version.starts_with('0')).then(|| header(rest))
+    let (time, rest) = rest.split_once(' ').filter(|_| is_version && !version.starts_with('0'))?;
+    let timestamp_ns = if time == NIL { None } else { Some(timestamp(time)?) };
+    let message = header(rest).or_else(|| {
+        // Many vendors write their own format after the time, or after the hostname.
+        let (hostname, text) =
+            rest.split_once(' ').filter(|(word, _)| is_hostname(word)).unwrap_or(("", rest));
+        timestamp_ns.map(|_| Message { hostname, text, is_malformed: true, ..Message::default() })
+    });
+    Some(Message { timestamp_ns, is_5424: true, ..message? })
 }
 
-fn header(text: &str) -> Result<Message<'_>, String> {
-    let mut rest = text;
-    let mut part = |name: &str| {
-        let (part, behind) = rest.split_once(' ').ok_or_else(|| format!("the {name} is missing"))?;
-        rest = behind;
-        Ok::<_, String>(if part == NIL { "" } else { part })
-    };
-    let time = part("time")?;
-    let (hostname, app_name) = (part("hostname")?, part("app name")?);
-    let (proc_id, msg_id) = (part("process ID")?, part("message ID")?);
-    let timestamp_ns = match time {
-        "" => None,
-        time => {
-            Some(timestamp(time).ok_or_else(|| format!("{time:?} is no time such as 2003-10-11T22:14:15Z"))?)
-        }
-    };
-    let (data, rest) = data(rest)?;
-    let text = match rest.strip_prefix(' ') {
+/// Parses what follows the time.
+fn header(text: &str) -> Option<Message<'_>> {
+    let mut parts = text.splitn(5, ' ');
+    let mut part = || parts.next().map(|part| if part == NIL { "" } else { part });
+    let (hostname, app_name, proc_id, msg_id) = (part()?, part()?, part()?, part()?);
+    let header = Message { hostname, app_name, proc_id, msg_id, ..Message::default() };
+    let rest = parts.next()?;
+    match data(rest) {
         // The mark says that the text is UTF-8. It is no part of the text.
-        Some(text) => text.strip_prefix('\u{feff}').unwrap_or(text),
-        None if rest.is_empty() => "",
-        None => return Err("a blank is missing behind the structured data".to_owned()),
-    };
-    let message =
-        Message { timestamp_ns, hostname, app_name, proc_id, msg_id, data, text, ..Message::default() };
-    Ok(Message { is_5424: true, ..message })
+        Some((data, text)) => {
+            Some(Message { data, text: text.strip_prefix('\u{feff}').unwrap_or(text), ..header })
+        }
+        // Heroku leaves the structured data out, and Check Point has its own syntax. The dash shows the end of the header.
+        None => msg_id.is_empty().then_some(Message { text: rest, is_malformed: true, ..header }),
+    }
 }
 
 /// Reads a time by RFC 3339.
@@ -55,30 +52,26 @@ pub(crate) fn timestamp(text: &str) -> Option<i64> {
 
 type Data<'t> = Vec<(&'t str, &'t str, Cow<'t, str>)>;
 
-/// Reads `-` or `[id name="value" ...][...]`, and returns the rest.
-fn data(text: &str) -> Result<(Data<'_>, &str), String> {
+/// Reads `-` or `[id name="value" ...][...]`, and returns the text after it.
+fn data(text: &str) -> Option<(Data<'_>, &str)> {
+    let is_name = |name: &str| !name.is_empty() && !name.contains([' ', '"', '=', ']']);
     let mut data = Vec::new();
-    if let Some(rest) = text.strip_prefix(NIL) {
-        return Ok((data, rest));
-    }
-    if !text.starts_with('[') {
-        return Err("the structured data is missing; it is \"-\" if there is none".to_owned());
-    }
     let mut rest = text;
     while let Some(element) = rest.strip_prefix('[') {
-        let end = element.find([' ', ']']).ok_or("the structured data has no end")?;
-        let id = &element[..end];
-        rest = &element[end..];
+        let id = Some(&element[..element.find([' ', ']'])?]).filter(|id| is_name(id))?;
+        rest = &element[id.len()..];
         while let Some(parameter) = rest.strip_prefix(' ') {
-            let (name, behind) =
-                parameter.split_once("=\"").ok_or("a value in the structured data is missing")?;
-            let (value, behind) = value(behind).ok_or("a quote in the structured data is missing")?;
+            let (name, behind) = parameter.split_once("=\"").filter(|(name, _)| is_name(name))?;
+            let (value, behind) = value(behind)?;
             data.push((id, name, value));
             rest = behind;
         }
-        rest = rest.strip_prefix(']').ok_or("a \"]\" in the structured data is missing")?;
+        rest = rest.strip_prefix(']')?;
     }
-    Ok((data, rest))
+    if rest.len() == text.len() {
+        rest = rest.strip_prefix(NIL)?;
+    }
+    Some((data, if rest.is_empty() { rest } else { rest.strip_prefix(' ')? }))
 }
 
 /// Reads a value up to its quote, with the escapes `\"`, `\\` and `\]`. Returns the rest.

@@ -59,8 +59,13 @@ impl Component for SourceSyslog {
             let port = Port { intake: self.intake.clone(), index, socket: socket.clone(), tls: tls.clone() };
             listeners.spawn(listen(Arc::new(port), self.open.clone(), self.health.clone(), stop.clone()));
         }
-        stop.cancelled().await;
-        while listeners.join_next().await.is_some() {}
+        let listening = async {
+            stop.cancelled().await;
+            self.intake.lanes.begin_stop();
+            while listeners.join_next().await.is_some() {}
+            self.intake.lanes.close();
+        };
+        tokio::join!(listening, self.intake.release_held_lines());
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {

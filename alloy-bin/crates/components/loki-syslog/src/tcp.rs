@@ -10,6 +10,7 @@
 //!   messages. Otherwise its new connection could be in the kernel's queue while the port is closed,
 //!   with messages that nobody reads.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -29,14 +30,15 @@ use alloy_server::Tls;
 
 use crate::arguments::Socket;
 use crate::framing::{Frames, Rest};
-use crate::intake::{Intake, Sender};
-use crate::names::names;
+use crate::intake::Intake;
 
 /// The most connections of a listener; others wait in the kernel's queue. Each takes a file descriptor
 /// and, while it is quiet, 4 KiB.
 pub(crate) const CONNECTIONS_MAX: usize = 4096;
 /// After this time without further bytes, a line is complete.
 const PAUSE: Duration = Duration::from_millis(100);
+/// After this time, the message of a sender without separators is complete. TCP repeats a lost packet sooner.
+const STALL: Duration = Duration::from_secs(1);
 /// The time that a stopping component leaves to senders to notice it, and the time without a byte
 /// after which none is expected any more.
 const FAREWELL: Duration = Duration::from_secs(5);
@@ -93,14 +95,12 @@ impl Port {
     async fn connection(self: Arc<Self>, (stream, _permit): Accepted, closed: CancellationToken) {
         let Ok(peer) = stream.peer_addr() else { return };
         let address = peer.ip().to_canonical();
-        // Only rules can make a label of the name.
-        let has_rules = !self.intake.now().rules.is_empty();
-        let names = if has_rules { names(address).await } else { Arc::default() };
-        let sender = Sender { address, names };
+        // The lookup of the name begins before the first message.
+        self.intake.sender(address);
         let connections = &self.intake.metrics.connections;
         connections.fetch_add(1, Relaxed);
         match self.tls.as_ref().map(|tls| acceptor(&tls.config())) {
-            None => self.read(Stream::Plain(stream), &sender, closed).await,
+            None => self.read(Stream::Plain(stream), address, closed).await,
             Some(tls) => {
                 let stopped = async {
                     closed.cancelled().await;
@@ -111,7 +111,7 @@ impl Port {
                     () = stopped => None,
                 };
                 match accepted {
-                    Some(Ok(stream)) => self.read(Stream::Tls(Box::new(stream)), &sender, closed).await,
+                    Some(Ok(stream)) => self.read(Stream::Tls(Box::new(stream)), address, closed).await,
                     // The sender was informed by an alert.
                     Some(Err(error)) => {
                         tracing::warn!(component_id = &*self.intake.id, sender = %address, %error, "a TLS handshake has failed");
@@ -123,7 +123,7 @@ impl Port {
         connections.fetch_sub(1, Relaxed);
     }
 
-    async fn read(&self, mut stream: Stream, sender: &Sender, closed: CancellationToken) {
+    async fn read(&self, mut stream: Stream, sender: IpAddr, closed: CancellationToken) {
         let Socket { bytes_max, end, format, idle_timeout, .. } = &self.socket;
         let mut frames = Frames::new(*bytes_max, *end, format.is_raw());
         let mut room = *ROOM.start();
@@ -139,10 +139,11 @@ impl Port {
                 Ok(Ok(0) | Err(_)) => return self.take(&mut frames, sender, Rest::Ended).await,
                 Ok(Ok(count)) => {
                     room = if count >= room { *ROOM.end() } else { *ROOM.start() };
-                    last = Instant::now();
                     self.take(&mut frames, sender, Rest::Comes).await;
+                    last = Instant::now();
                 }
                 Err(_) if last.elapsed() >= *idle_timeout => break,
+                Err(_) if last.elapsed() >= STALL => self.take(&mut frames, sender, Rest::Stalls).await,
                 Err(_) => self.take(&mut frames, sender, Rest::Pauses).await,
             }
         }
@@ -150,7 +151,7 @@ impl Port {
     }
 
     /// Ends the connection without losing messages that are on their way.
-    async fn farewell(&self, mut stream: Stream, mut frames: Frames, sender: &Sender) {
+    async fn farewell(&self, mut stream: Stream, mut frames: Frames, sender: IpAddr) {
         let begun = Instant::now();
         stream.end().await;
         while begun.elapsed() < FAREWELL {
@@ -167,7 +168,8 @@ impl Port {
         self.take(&mut frames, sender, Rest::Ended).await;
     }
 
-    async fn take(&self, frames: &mut Frames, sender: &Sender, rest: Rest) {
+    async fn take(&self, frames: &mut Frames, sender: IpAddr, rest: Rest) {
+        let sender = self.intake.sender(sender);
         let messages: Vec<_> =
             std::iter::from_fn(|| frames.next(rest)).map(|frame| (sender.clone(), frame)).collect();
         if !messages.is_empty() {

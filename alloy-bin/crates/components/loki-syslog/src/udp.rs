@@ -12,9 +12,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::arguments::Socket;
-use crate::framing::{Frame, Frames, Rest};
-use crate::intake::{Intake, Sender};
-use crate::names::SenderNames;
+use crate::framing::{Frame, Frames};
+use crate::intake::Intake;
 
 /// The most datagrams that are forwarded at once.
 const BATCH_MAX: usize = 1000;
@@ -57,22 +56,18 @@ fn datagram(bytes: &[u8], from: SocketAddr, socket: &Socket) -> Datagram {
 }
 
 async fn forward(mut waiting: mpsc::Receiver<Datagram>, intake: Arc<Intake>, index: usize, socket: &Socket) {
-    let mut known = SenderNames::new(socket.names);
     let mut datagrams = Vec::new();
     while waiting.recv_many(&mut datagrams, BATCH_MAX).await > 0 {
-        let has_rules = !intake.now().rules.is_empty();
         let mut messages = Vec::new();
         for (from, bytes, is_cut) in datagrams.drain(..) {
-            let address = from.ip().to_canonical();
-            let names = if has_rules { known.names(address).await } else { Arc::default() };
-            let sender = Sender { address, names };
-            let mut frames = Frames::new(socket.bytes_max, socket.end, socket.format.is_raw());
-            frames.buffer.extend_from_slice(&bytes);
-            let mut all: Vec<Frame> = std::iter::from_fn(|| frames.next(Rest::Ended)).collect();
-            if is_cut && let Some(Frame::Whole(last)) = all.last() {
-                let last = last.clone();
-                all.pop();
-                all.push(Frame::Cut(last));
+            let sender = intake.sender(from.ip().to_canonical());
+            let mut all =
+                Frames::new(socket.bytes_max, socket.end, socket.format.is_raw()).of_datagram(&bytes);
+            if is_cut
+                && let Some(last) = all.last_mut()
+                && let Frame::Whole(bytes) = last
+            {
+                *last = Frame::Cut(bytes.clone());
             }
             messages.extend(all.into_iter().map(|frame| (sender.clone(), frame)));
         }

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::*;
-use alloy_component::{ConsumeError, Consumer, Health, LogsReceiver};
+use alloy_component::{Attempt, ConsumeError, Consumer, Health, LogsReceiver};
 use alloy_config::syntax::{Sources, ast::Statement, parse};
 use alloy_config::{Body, Decode, Scope, decode_block};
 use alloy_formats::telemetry::LogBatch;
@@ -35,7 +35,7 @@ impl Decode for Mapped {
     }
 }
 
-/// A receiver that accepts batches after a number of refusals.
+/// A receiver that accepts batches after a number of refusals, or into its reserve.
 #[derive(Default)]
 struct Taker {
     refusals: AtomicU32,
@@ -45,7 +45,7 @@ struct Taker {
 #[async_trait]
 impl Consumer<LogBatch> for Taker {
     async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
-        if self.refusals.load(Relaxed) > 0 {
+        if self.refusals.load(Relaxed) > 0 && Attempt::current() != Attempt::Committed {
             self.refusals.fetch_sub(1, Relaxed);
             return Err(ConsumeError::Full { by: "taker".to_owned(), reason: "refusals".to_owned() });
         }
@@ -150,6 +150,7 @@ async fn messages_come_with_their_labels_over_tcp_and_udp() {
     udp.send_to(b"<13>1 - h - - - -", running.address(1)).await.unwrap();
     running.until(|running| running.page().contains("loki_source_syslog_empty_messages_total 1")).await;
     assert!(running.page().contains("loki_source_syslog_parsing_errors_total 1\n"), "{}", running.page());
+    assert_eq!(running.lines(3).await[2].1, "hello");
 }
 
 #[tokio::test]
@@ -157,7 +158,7 @@ async fn without_rules_only_the_listeners_labels_are_left() {
     let running =
         Running::start("listener {\naddress = \"127.0.0.1:0\"\nlabels = {job = \"s\"}\n}", "").await;
     let mut tcp = TcpStream::connect(running.address(0)).await.unwrap();
-    tcp.write_all(b"14 <13>1 - - - - 21 <13>1 - - - - - - xyz").await.unwrap();
+    tcp.write_all(b"17 <13>1 - - - - - -21 <13>1 - - - - - - xyz").await.unwrap();
     tcp.shutdown().await.unwrap();
     assert_eq!(running.lines(1).await, [("{job=\"s\"}".to_owned(), "xyz".to_owned())]);
 }
@@ -178,6 +179,20 @@ async fn a_component_that_stops_takes_what_was_sent_before_the_sender_noticed() 
     let texts: Vec<String> =
         running.taker.taken.lock().unwrap().iter().map(|(_, text)| text.clone()).collect();
     assert_eq!(texts, ["one", "two", "three"]);
+}
+
+#[tokio::test]
+async fn a_component_that_stops_uses_the_reserve_of_a_full_log() {
+    let running = Running::start("listener {\naddress = \"127.0.0.1:0\"\n}", "").await;
+    running.taker.refusals.store(u32::MAX, Relaxed);
+    let mut tcp = TcpStream::connect(running.address(0)).await.unwrap();
+    tcp.write_all(b"<13>one\n").await.unwrap();
+    running.until(|running| running.taker.refusals.load(Relaxed) < u32::MAX).await;
+    tcp.write_all(b"<13>two\n").await.unwrap();
+    drop(tcp);
+    running.stop.cancel();
+    assert_eq!(running.lines(2).await.len(), 2);
+    timeout(Duration::from_secs(20), running.task).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -224,6 +239,9 @@ fn what_is_wrong_with_a_listener_is_said() {
             "at least one argument",
         ),
         ("address = \":1\"\nsyslog_format = \"raw\"\nuse_incoming_timestamp = true", "has no effect"),
+        ("address = \":1\"\nsyslog_format = \"raw\"\nuse_incoming_timestamp = false", ""),
+        ("address = \":1\"\nidle_timeout = \"0s\"\nudp_queue_size = 0\nudp_host_cache_size = 0", ""),
+        ("address = \":1\"\nrfc3164_timezone = \"Berlin\"", "must be a time zone"),
         ("address = \":1\"\ntls_config { }", ""),
         ("address = \":1\"\ntls_config {\ncert_file = \"a\"\n}", "missing required attribute \"key_pem\""),
         (
