@@ -2,6 +2,7 @@
 //! the follower answers which range to read next and returns the complete lines in it.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -13,6 +14,7 @@ use super::{Fingerprint, Intent, Position, Preceding};
 pub struct Limits {
     line_bytes_max: usize,
     block_bytes: usize,
+    line_end_wait: Option<Duration>,
 }
 
 impl Limits {
@@ -24,7 +26,16 @@ impl Limits {
         // than one piece may be. So a batch that ends after a piece is cut in the same way again,
         // although the bytes after it are not read again.
         let line_bytes_max = line_bytes_max.max(8);
-        Limits { line_bytes_max, block_bytes: block_bytes.max(line_bytes_max + 2) }
+        Limits { line_bytes_max, block_bytes: block_bytes.max(line_bytes_max + 2), line_end_wait: None }
+    }
+
+    /// Sets the time after which a last line without a line end is complete, if its file has not grown. Zero means never.
+    pub fn with_line_end_wait(self, wait: Duration) -> Self {
+        Limits { line_end_wait: Some(wait).filter(|wait| !wait.is_zero()), ..self }
+    }
+
+    pub(super) fn line_end_wait(&self) -> Option<Duration> {
+        self.line_end_wait
     }
 
     /// Returns the maximum number of bytes that are read at once.
@@ -305,7 +316,7 @@ impl Follower {
         let is_utf8 = self.text.utf8_bytes(bytes);
         let has_nuls = memchr::memchr(0, bytes).is_some();
         let mut lines = Vec::new();
-        let mut cut = 0;
+        let (mut cut, mut valid_lines) = (0, 0);
         let mut at = 0;
         while lines.len() < lines_max
             && let Some(found) = self.text.next_line(&bytes[at..], self.limits.line_bytes_max, ending)
@@ -324,8 +335,8 @@ impl Follower {
                 at + found.begin
             };
             let end = at + found.text;
-            let line = bytes.slice(begin.min(end)..end);
-            lines.push(if end <= is_utf8 { line } else { self.text.to_utf8(line) });
+            lines.push(bytes.slice(begin.min(end)..end));
+            valid_lines += usize::from(end <= is_utf8);
             cut += usize::from(found.is_cut);
             at += found.taken;
             if lines.len() == MEASURED_LINES {
@@ -337,6 +348,7 @@ impl Follower {
             self.tried = if bytes.is_empty() { self.size } else { from + bytes.len() as u64 };
             return None;
         }
+        self.text.all_to_utf8(&mut lines[valid_lines..]);
         if from > self.position.offset {
             self.pass_nuls(from);
         }

@@ -7,6 +7,7 @@
 //! | `identity.rs` | the identity of a file: device, inode, and hashes of some of its bytes |
 //! | `position.rs` | the position up to which a file is delivered: saved, and handed over with the file |
 //! | `text.rs` | from bytes to lines, in each encoding |
+//! | `cri_parts.rs` | characters that a container runtime has split between two lines |
 //! | `follower.rs` | the core without I/O: takes sizes and bytes, answers which range to read and returns lines |
 //! | `disk.rs` | the access to the disk: stat, open, read |
 //! | `packed.rs` | compressed files, read from front to back |
@@ -41,6 +42,7 @@
 
 mod bookmarks;
 mod content;
+mod cri_parts;
 mod disk;
 pub mod followed_files;
 mod follower;
@@ -64,6 +66,7 @@ mod text;
 mod watches;
 
 pub use bookmarks::{Bookmark, Bookmarks, LoadError};
+pub use cri_parts::is_cri_part;
 pub use follower::{Chunk, Ending, Extent, Follower, Growth, Limits};
 pub use identity::{Fingerprint, Identity, Preceding};
 pub use journal::{Boot, Journal, Noted};

@@ -10,6 +10,18 @@ use alloy_component::Unfinished;
 /// A function that returns the lines of a chunk that the receivers prefer to get later.
 pub type Ask<'a> = &'a dyn Fn(&Chunk) -> Option<Unfinished>;
 
+/// The number of lines at the end of a full block that may be unfinished: the default `max_lines` of `stage.multiline`.
+/// Asking about all lines would run the stages twice for a whole backlog.
+const LAST_LINES: usize = 128;
+
+/// Returns the last lines of a full block that are better read again with the next block. The first line is never among
+/// them, because the next block would then be the same one.
+pub(super) fn unfinished_in_full_block(chunk: &Chunk, ask: Ask<'_>) -> Option<Unfinished> {
+    let first = chunk.lines.len().saturating_sub(LAST_LINES);
+    let unfinished = ask(&Chunk { lines: chunk.lines[first..].to_vec(), ..*chunk })?;
+    Some(Unfinished { from: first + unfinished.from, ..unfinished }).filter(|unfinished| unfinished.from > 0)
+}
+
 /// Lines that stay in the file until later, because the next lines may continue them.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PutOff {

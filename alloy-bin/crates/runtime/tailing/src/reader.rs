@@ -319,9 +319,15 @@ async fn blocking<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'static) 
     }
 }
 
+/// The most by which the clocks of two members are expected to differ.
+const SET_BACK_NS: i64 = 60_000_000_000;
+
 fn batch(key: u64, labels: &Labels, chunk: Chunk) -> LogBatch {
     let entry = |(line, timestamp_ns)| LogEntry::new(timestamp_ns, line);
     let entries = chunk.lines.into_iter().zip(chunk.base_ns..).map(entry).collect();
     let streams = vec![LogStream { labels: labels.clone(), entries }];
-    LogBatch { streams, lane: key, taken_ns: chunk.base_ns, origin: None }
+    // The timestamps of a file never go back. After the clock was set back, they are not the current time.
+    let now_ns = now_ns();
+    let taken_ns = if chunk.base_ns.saturating_sub(now_ns) > SET_BACK_NS { now_ns } else { chunk.base_ns };
+    LogBatch { streams, lane: key, taken_ns, origin: None }
 }

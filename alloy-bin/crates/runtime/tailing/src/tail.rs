@@ -128,6 +128,8 @@ struct Open {
     previous: Begin,
     /// The last lines, if they stay in the file until the next ones are written.
     put_off: Option<PutOff>,
+    /// If the file has text without a line end: its size, and the time at which that text counts as a line.
+    unended: Option<(u64, Instant)>,
     content: Content,
     follower: Follower,
     /// The first bytes, as many as a fingerprint covers. They are kept only while there is
@@ -210,9 +212,10 @@ impl Tail {
         !self.is_waiting() && is_read_up
     }
 
-    /// Returns true if lines are put off, or if further files wait to be read.
+    /// Returns true if lines are put off or wait for their end, or if further files wait to be read.
     fn is_waiting(&self) -> bool {
-        self.state.open().is_some_and(|open| open.put_off.is_some()) || !self.pending.waiting.is_empty()
+        self.state.open().is_some_and(|open| open.put_off.is_some() || open.unended.is_some())
+            || !self.pending.waiting.is_empty()
     }
 
     /// Returns true if the open file was read to its end and has not changed for that time.
@@ -308,7 +311,7 @@ impl Tail {
                 || self.pending.waiting.len() > 1
                 || now.duration_since(self.quiet_since) >= ROTATION_GRACE;
             if !(is_complete || is_superseded && is_finished) {
-                return Ok(self.idle());
+                return Ok(self.idle(now));
             }
             let is_torn = open.content.is_torn();
             let last = if is_torn { None } else { self.read(Ending::Final, now_ns, None)? };
@@ -316,17 +319,22 @@ impl Tail {
                 return Ok(Step::Batch(chunk));
             }
             if !is_superseded {
-                return Ok(self.idle());
+                return Ok(self.idle(now));
             }
             self.finish_file()?;
         }
     }
 
     /// Ends a step without lines. Only the data for the next look is kept.
-    fn idle(&mut self) -> Step {
+    fn idle(&mut self, now: Instant) -> Step {
         if let Some(open) = self.state.open_mut() {
             if matches!(open.content, Content::Plain(_)) {
                 open.head = Bytes::new();
+                let wait =
+                    self.reading.limits.line_end_wait().filter(|_| open.follower.poll_rest().is_some());
+                open.unended = open.compared.zip(wait).map(|(seen, wait)| {
+                    open.unended.filter(|(size, _)| *size == seen.size).unwrap_or((seen.size, now + wait))
+                });
             }
             self.read_up = open.compared.and_then(|seen| seen.digest());
         }

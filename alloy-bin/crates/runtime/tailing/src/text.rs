@@ -143,6 +143,14 @@ impl Text {
         std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len)
     }
 
+    /// Converts lines that follow each other to UTF-8.
+    pub(super) fn all_to_utf8(self, lines: &mut [Bytes]) {
+        if self.0 == UTF_8 {
+            super::cri_parts::join_characters(lines);
+        }
+        lines.iter_mut().for_each(|line| *line = self.to_utf8(std::mem::take(line)));
+    }
+
     /// Converts the line to UTF-8. Invalid bytes are replaced.
     pub(super) fn to_utf8(self, line: Bytes) -> Bytes {
         match self.0.decode_without_bom_handling(&line).0 {

@@ -51,7 +51,9 @@ impl Decode for Arguments {
             resource: templates(body, "resource"),
             pipeline: pipeline(body),
         };
-        Arguments { source: source(body), reader: Arc::new(Reader { settings: Arc::new(settings), output }) }
+        let mut source = source(body);
+        source.limits = source.limits.with_line_end_wait(settings.flush_period);
+        Arguments { source, reader: Arc::new(Reader { settings: Arc::new(settings), output }) }
     }
 }
 

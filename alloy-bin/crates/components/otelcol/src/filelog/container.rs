@@ -52,8 +52,8 @@ impl Container {
 }
 
 fn docker(text: &str, entry: &mut Entry) -> Result<String, String> {
-    let fields: Map<String, Json> =
-        serde_json::from_str(text).map_err(|error| format!("the line is not Docker's JSON: {error}"))?;
+    let fields: Map<String, Json> = alloy_formats::lenient_json(text)
+        .map_err(|error| format!("the line is not Docker's JSON: {error}"))?;
     entry.attributes.extend(fields);
     let mut take =
         |name: &str| entry.attributes.remove(name).ok_or_else(|| format!("the line has no field {name:?}"));

@@ -15,6 +15,7 @@ use super::pipeline::Pipeline;
 use crate::otlp::Output;
 use alloy_component::{ConsumeError, Consumer, Unfinished};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, Page, Signal, write_metrics};
+use alloy_tailing::is_cri_part;
 
 /// A `multiline` block: which lines belong to one entry.
 #[derive(Debug, Clone)]
@@ -128,7 +129,12 @@ impl Settings {
     fn entry(&self, from: usize, text: &str, file: &Map<String, Json>) -> Option<Entry> {
         const SPACES: [char; 4] = ['\r', '\n', '\t', ' '];
         let text = if self.keeps_leading_spaces { text } else { text.trim_start_matches(SPACES) };
-        let text = if self.keeps_trailing_spaces { text } else { text.trim_end_matches(SPACES) };
+        // The end of a part is the middle of a line.
+        let text = if self.keeps_trailing_spaces || is_cri_part(text.as_bytes()) {
+            text
+        } else {
+            text.trim_end_matches(SPACES)
+        };
         if text.is_empty() {
             return None;
         }

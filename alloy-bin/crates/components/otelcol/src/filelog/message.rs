@@ -34,7 +34,8 @@ pub(super) fn message(entries: &[Entry], observed_ns: i64) -> OtlpBatch {
         });
         groups[at].1.records.push(FullRecord {
             time_ns: entry.time_ns.map_or(0, |time| time.max(0) as u64),
-            observed_ns: observed_ns.max(0) as u64,
+            // Loki keeps only one of several equal lines with the same time.
+            observed_ns: observed_ns.max(0) as u64 + entry.from as u64,
             severity: entry.severity,
             severity_text,
             body: (!entry.body.is_null()).then(|| value(&entry.body, 0)),

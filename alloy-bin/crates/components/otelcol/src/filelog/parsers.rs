@@ -54,7 +54,7 @@ impl Format {
                 Ok(names.map(|name| (name.to_owned(), value(name).into())).collect())
             }
             Format::Json { parses_ints } => {
-                let mut fields: Map<String, Json> = serde_json::from_str(text)
+                let mut fields: Map<String, Json> = alloy_formats::lenient_json(text)
                     .map_err(|error| format!("it is not a JSON object: {error}"))?;
                 if !parses_ints {
                     fields.values_mut().for_each(with_fractions);

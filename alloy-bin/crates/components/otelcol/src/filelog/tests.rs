@@ -52,7 +52,9 @@ fn records(arguments: &Arguments, batch: &LogBatch) -> Json {
         for scope in resource["scopeLogs"].as_array().into_iter().flatten() {
             for record in scope["logRecords"].as_array().into_iter().flatten() {
                 let mut record = record.as_object().expect("a record").clone();
-                assert_eq!(record.remove("observedTimeUnixNano"), Some("7".into()));
+                let observed = record.remove("observedTimeUnixNano").expect("the time of reading");
+                let observed: usize = observed.as_str().expect("a text").parse().expect("a number");
+                assert!((7..7 + batch.len()).contains(&observed), "{observed}");
                 if let Some(body) = record.remove("body") {
                     record.insert("body".to_owned(), value(&body));
                 }

@@ -170,6 +170,14 @@ impl Tail {
         if follower.has_preceding() {
             follower.handle_preceding(&content.read_before(follower.position().offset)?);
         }
-        Ok(Some(Box::new(Open { previous, put_off: None, content, follower, head, compared: Some(seen) })))
+        Ok(Some(Box::new(Open {
+            previous,
+            put_off: None,
+            unended: None,
+            content,
+            follower,
+            head,
+            compared: Some(seen),
+        })))
     }
 }

@@ -10,7 +10,7 @@ use crate::Preceding;
 use crate::content::Content;
 use crate::disk::Seen;
 use crate::follower::{Chunk, Ending, Growth};
-use crate::put_off::{Ask, PutOff};
+use crate::put_off::{Ask, PutOff, unfinished_in_full_block};
 
 /// The number of bytes before the position that are read. The lines of one second are rarely
 /// longer.
@@ -24,6 +24,9 @@ impl Tail {
         ask: Option<(Instant, Ask<'_>)>,
     ) -> io::Result<Option<Chunk>> {
         let Some(seen) = self.compare()? else { return Ok(None) };
+        let unended = self.state.open().and_then(|open| open.unended).zip(ask);
+        let has_waited = unended.is_some_and(|((size, until), (now, _))| size == seen.size && now >= until);
+        let ending = if has_waited { Ending::Final } else { ending };
         self.read_seen(seen, ending, now_ns, ask)
     }
 
@@ -68,8 +71,10 @@ impl Tail {
                 continue;
             }
             let Some(chunk) = chunk else { return Ok(None) };
-            let can_wait = !is_repeated && open.follower.has_room_behind(&bytes);
-            let unfinished = ask.filter(|_| can_wait).and_then(|(now, ask)| Some((now, ask(&chunk)?)));
+            let has_room = open.follower.has_room_behind(&bytes);
+            let unfinished = ask.filter(|_| !is_repeated).and_then(|(now, ask)| {
+                Some((now, if has_room { ask(&chunk)? } else { unfinished_in_full_block(&chunk, ask)? }))
+            });
             let Some((now, unfinished)) = unfinished else {
                 open.put_off = None;
                 return Ok(Some(chunk));

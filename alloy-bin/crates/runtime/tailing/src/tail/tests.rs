@@ -466,6 +466,27 @@ fn unfinished_lines_are_taken_as_they_are_when_nothing_follows() {
 }
 
 #[test]
+fn unfinished_lines_at_the_end_of_a_full_block_begin_the_next_one() {
+    let mut world = World::with(&("1234567\n".repeat(7) + "123456+\nend\n"));
+    assert_eq!(world.joined().len(), 7);
+    assert_eq!(world.joined(), ["123456+", "end"]);
+}
+
+#[test]
+fn a_last_line_without_its_end_can_have_a_limited_wait() {
+    let mut world = World::with("1\n2");
+    let limits = Limits::new(64, 64).with_line_end_wait(Duration::from_secs(2));
+    world.tail().reading = Arc::new(Reading { limits, ..Reading::default() });
+    assert_eq!([world.joined(), world.joined()].concat(), ["1"]);
+    world.now += Duration::from_secs(2);
+    world.append("app.log", "3");
+    assert!(world.joined().is_empty(), "the line has grown");
+    world.now += Duration::from_secs(2);
+    assert_eq!([world.joined(), world.joined()].concat(), ["23"]);
+    assert!(!world.tail().is_waiting());
+}
+
+#[test]
 fn a_block_that_has_no_room_for_more_and_a_rotated_file_are_taken_as_they_are() {
     let mut world = World::with(&"123456+\n".repeat(9));
     assert_eq!(world.joined().len(), 8, "64 bytes are read at once");
