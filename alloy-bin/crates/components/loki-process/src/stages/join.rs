@@ -2,6 +2,7 @@
 //! same batch are joined. If later lines may continue the last ones, the source offers those again,
 //! together with the later ones.
 
+use std::collections::hash_map::{Entry, HashMap};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -32,10 +33,12 @@ impl Multiline {
     }
 }
 
-/// The unfinished blocks of one stage, by stream. A list is enough, because a batch has few
-/// streams.
+/// The most streams of a batch in which `stage.multiline` joins lines. The lines of further streams pass as they are.
+const STREAMS_MAX: usize = 10_000;
+
+/// The unfinished blocks of one stage, by the address of their stream's labels.
 #[derive(Default)]
-pub(super) struct Blocks<'p>(Vec<(usize, Block<'p>)>);
+pub(super) struct Blocks<'p>(HashMap<usize, Block<'p>>);
 
 pub(super) struct Block<'p> {
     /// The line whose time, labels and values the joined line gets.
@@ -44,6 +47,8 @@ pub(super) struct Block<'p> {
     from: usize,
     to: usize,
     parts: Vec<Bytes>,
+    /// The length of all parts.
+    bytes: usize,
 }
 
 impl<'p> Blocks<'p> {
@@ -53,33 +58,27 @@ impl<'p> Blocks<'p> {
 
     /// Returns the first entry of the earliest unfinished line.
     pub(super) fn earliest(&self) -> Option<usize> {
-        let open = self.0.iter().filter(|(_, block)| !block.parts.is_empty());
-        open.map(|(_, block)| block.from).min()
+        self.0.values().filter(|block| !block.parts.is_empty()).map(|block| block.from).min()
     }
 
     /// Finishes all blocks and returns their lines, oldest first.
     pub(super) fn finish(&mut self, separator: &str) -> Vec<Line<'p>> {
-        let mut blocks = std::mem::take(&mut self.0);
-        blocks.sort_by_key(|(_, block)| block.from);
-        blocks.into_iter().filter_map(|(_, mut block)| block.take(separator)).collect()
+        let mut blocks: Vec<Block<'p>> = std::mem::take(&mut self.0).into_values().collect();
+        blocks.sort_by_key(|block| block.from);
+        blocks.into_iter().filter_map(|mut block| block.take(separator)).collect()
     }
 
     /// Adds a line to a multiline block. Returns the lines that can continue to the next stage.
     pub(super) fn push_multiline(&mut self, stage: &Multiline, line: Line<'p>) -> [Option<Line<'p>>; 2] {
-        let stream = line.labels.address();
         let is_first = stage.firstline.is_match(&text(&line.text));
-        let index = self.0.iter().position(|(other, _)| *other == stream);
+        let has_room = self.0.len() < STREAMS_MAX;
         let part = if stage.trim_newlines { trim(&line.text) } else { line.text.clone() };
-        let (index, earlier) = match (index, is_first) {
+        let (block, earlier) = match self.0.entry(line.labels.address()) {
+            Entry::Vacant(place) if is_first && has_room => (place.insert(Block::new(line)), None),
             // There is no block to which the line could belong.
-            (None, false) => return [Some(line), None],
-            (None, true) => {
-                let (from, to) = (line.from, line.to);
-                self.0.push((stream, Block { head: line, from, to, parts: Vec::new() }));
-                (self.0.len() - 1, None)
-            }
-            (Some(index), is_first) => {
-                let block = &mut self.0[index].1;
+            Entry::Vacant(_) => return [Some(line), None],
+            Entry::Occupied(place) => {
+                let block = place.into_mut();
                 let earlier = if is_first { block.take(LINE_END) } else { None };
                 if block.parts.is_empty() {
                     block.from = line.from;
@@ -88,11 +87,10 @@ impl<'p> Blocks<'p> {
                 if is_first {
                     block.head = line;
                 }
-                (index, earlier)
+                (block, earlier)
             }
         };
-        let block = &mut self.0[index].1;
-        block.parts.push(part);
+        block.push(part);
         let full = if block.parts.len() == stage.max_lines { block.take(LINE_END) } else { None };
         [earlier, full]
     }
@@ -101,39 +99,30 @@ impl<'p> Blocks<'p> {
     /// stage.
     pub(super) fn push_cri(&mut self, stage: &Cri, mut line: Line<'p>, is_partial: bool) -> Vec<Line<'p>> {
         let stream = line.labels.address();
-        let index = self.0.iter().position(|(other, _)| *other == stream);
         if !is_partial {
-            if let Some(index) = index {
-                let mut block = self.0.remove(index).1;
-                block.parts.push(line.text.clone());
+            if let Some(mut block) = self.0.remove(&stream) {
+                block.push(line.text.clone());
                 line.text = cri::cut(join(&block.parts, ""), stage.max_bytes);
                 line.from = block.from;
             }
             return vec![line];
         }
-        if self.0.len() >= stage.max_partial_lines {
-            let all = self.finish("");
-            self.begin(stage, stream, line);
-            return all;
-        }
-        match index {
-            Some(index) => {
-                let block = &mut self.0[index].1;
+        let finished = if self.0.len() >= stage.max_partial_lines { self.finish("") } else { Vec::new() };
+        match self.0.entry(stream) {
+            Entry::Occupied(place) => {
+                let block = place.into_mut();
                 block.to = line.to;
-                let length: usize = block.parts.iter().map(Bytes::len).sum();
-                if stage.max_bytes.is_none_or(|max| length < max) {
-                    block.parts.push(line.text.clone());
+                if stage.max_bytes.is_none_or(|max| block.bytes < max) {
+                    block.push(line.text.clone());
                 }
                 block.head = line;
             }
-            None => self.begin(stage, stream, line),
+            Entry::Vacant(place) => {
+                let part = cri::cut(line.text.clone(), stage.max_bytes);
+                place.insert(Block::new(line)).push(part);
+            }
         }
-        Vec::new()
-    }
-
-    fn begin(&mut self, stage: &Cri, stream: usize, line: Line<'p>) {
-        let part = cri::cut(line.text.clone(), stage.max_bytes);
-        self.0.push((stream, Block { from: line.from, to: line.to, parts: vec![part], head: line }));
+        finished
     }
 }
 
@@ -141,10 +130,20 @@ impl<'p> Blocks<'p> {
 pub(super) const LINE_END: &str = "\n";
 
 impl<'p> Block<'p> {
+    fn new(head: Line<'p>) -> Self {
+        Block { from: head.from, to: head.to, head, parts: Vec::new(), bytes: 0 }
+    }
+
+    fn push(&mut self, part: Bytes) {
+        self.bytes += part.len();
+        self.parts.push(part);
+    }
+
     fn take(&mut self, separator: &str) -> Option<Line<'p>> {
         if self.parts.is_empty() {
             return None;
         }
+        self.bytes = 0;
         let text = join(&std::mem::take(&mut self.parts), separator);
         Some(Line { text, from: self.from, to: self.to, ..self.head.clone() })
     }
@@ -169,4 +168,23 @@ fn join(parts: &[Bytes], separator: &str) -> Bytes {
 fn trim(line: &Bytes) -> Bytes {
     let end = line.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n')).map_or(0, |last| last + 1);
     line.slice(..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Pipeline, Stage};
+    use super::*;
+    use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
+
+    #[test]
+    fn lines_of_streams_beyond_the_limit_pass_as_they_are() {
+        let stage = Multiline::new("^a", 128, Duration::from_secs(3), true).unwrap();
+        let stream = |number: usize| LogStream {
+            labels: Labels::new([("number", number.to_string())]),
+            entries: vec![LogEntry::new(1, "a"), LogEntry::new(2, "b")],
+        };
+        let batch = LogBatch { streams: (0..STREAMS_MAX + 5).map(stream).collect(), ..LogBatch::default() };
+        let outcome = Pipeline::new(vec![Stage::Multiline(stage)]).process(&batch);
+        assert_eq!(outcome.batch.len(), STREAMS_MAX + 10);
+    }
 }

@@ -44,6 +44,8 @@ pub(super) enum Verdict {
 
 /// The lower limit for `labels_max`. Smaller values would only cause limits to be discarded.
 const LABELS_MIN: usize = 10_000;
+/// Batches of different sources are a little out of order. If a bucket is further ahead, the clock was set back.
+const SET_BACK_NS: i64 = 10_000_000_000;
 
 impl Limit {
     /// Creates the limits. With `by_label`, each value of that label has its own limit. The error
@@ -85,7 +87,9 @@ impl Limit {
         }
         let Some(bucket) = buckets.get_mut(value) else { return Verdict::Passes };
         bucket.tokens = bucket.tokens_at(now_ns, self.rate, self.burst);
-        bucket.at_ns = bucket.at_ns.max(now_ns);
+        let is_set_back =
+            bucket.at_ns.saturating_sub(now_ns) > SET_BACK_NS && bucket.at_ns > alloy_system::now_ns();
+        bucket.at_ns = if is_set_back { now_ns } else { bucket.at_ns.max(now_ns) };
         if self.drop && bucket.tokens < 1.0 {
             bucket.dropped += 1;
             return Verdict::Drops;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::line::{Line, input, text};
+use super::line::{FieldValue, Line, Value, input, text};
 use alloy_go_compat::regex::go_regex;
 
 /// The stage's arguments.
@@ -39,8 +39,13 @@ impl Luhn {
         self.source.is_some()
     }
 
-    /// Hides the numbers in the line. With a source, its value replaces the line, as in Alloy.
+    /// Hides the numbers in the line. With a source, its value replaces the line if it is a text, as in
+    /// Alloy.
     pub(super) fn apply(&self, line: &mut Line<'_>) {
+        let source = self.source.as_deref().and_then(|name| line.extracted.get(name));
+        if matches!(source, Some(FieldValue::Value(value)) if !matches!(value, Value::Text(_))) {
+            return;
+        }
         let Some(input) = input(line, self.source.as_deref()) else { return };
         let whole = text(&input);
         let numbers = self.numbers(&whole);

@@ -375,8 +375,13 @@ impl Outcome {
 }
 
 fn whole(mut cut: usize, joined: &[(usize, usize)]) -> usize {
-    while let Some((from, _)) = joined.iter().find(|(from, to)| *from < cut && cut <= *to) {
-        cut = *from;
+    // A cut only moves towards the beginning, so one pass from the last line to the first finds all that it splits.
+    let mut joined = joined.to_vec();
+    joined.sort_unstable_by_key(|(_, to)| std::cmp::Reverse(*to));
+    for (from, to) in joined {
+        if from < cut && cut <= to {
+            cut = from;
+        }
     }
     cut
 }
