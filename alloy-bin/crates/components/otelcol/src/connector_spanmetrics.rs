@@ -75,6 +75,7 @@ impl Component for ConnectorSpanmetrics {
         if let Some(shared) = &self.shared {
             shared.close_and_wait().await;
         }
+        self.counter.totals().end();
         self.send().await;
     }
 

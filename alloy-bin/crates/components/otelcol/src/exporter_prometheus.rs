@@ -3,10 +3,12 @@
 //!
 //! | file | purpose |
 //! | --- | --- |
+//! | `collisions.rs` | finds resources that write the same series |
 //! | `known_series.rs` | recognizes messages with the series of the last one |
 //! | `sharing.rs` | in a cluster, passes each resource to the member that writes its series |
 //! | `writers.rs` | the members that can write for each other |
 
+mod collisions;
 mod known_series;
 mod sharing;
 mod writers;
@@ -18,6 +20,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use self::collisions::{COLLISION, Collisions};
 use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
 use crate::otlp::DebugMetrics;
@@ -108,6 +111,7 @@ struct Share {
 #[derive(Default)]
 struct Turn {
     known_series: Lanes<KnownSeries>,
+    collisions: Lanes<Collisions>,
     /// In a cluster, the latest timestamp of each resource, by the hash of its attributes.
     latest_ms: Lanes<i64>,
 }
@@ -216,6 +220,17 @@ impl Bridge {
                 let options = PrometheusOptions { target_info: false, scope_info: false, ..options };
                 let deltas = self.deltas.read().unwrap_or_else(PoisonError::into_inner);
                 translated = resource.translate_as(writer, options, &deltas, Instant::now());
+            }
+            // Deltas of several resources are added up.
+            if translated.additions.is_empty() {
+                let (mut collisions, now) =
+                    (turn.collisions.remove(resource.lane).unwrap_or_default(), Instant::now());
+                if let Some(series) =
+                    collisions.find(resource.unordered_attributes_hash(), &translated.samples, now)
+                {
+                    alloy_component::report(&COLLISION, series);
+                }
+                turn.collisions.insert(resource.lane, collisions, now);
             }
             let mut taken = Ok(());
             if !translated.samples.is_empty() {

@@ -69,6 +69,11 @@ impl<'b> Resource<'b> {
         XxHash3_64::oneshot(self.attributes)
     }
 
+    /// Returns a hash of all attributes, whatever their order is.
+    pub fn unordered_attributes_hash(&self) -> u64 {
+        all(self.attributes, resource::ATTRIBUTES).map(XxHash3_64::oneshot).fold(0, u64::wrapping_add)
+    }
+
     /// Returns the attributes that do not belong to the resource's identity.
     pub(super) fn described(&self) -> impl Iterator<Item = (&'b str, Value<'b>)> {
         attributes(self.attributes, resource::ATTRIBUTES).filter(|(key, _)| !IDENTIFYING.contains(key))

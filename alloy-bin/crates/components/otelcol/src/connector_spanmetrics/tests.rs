@@ -145,3 +145,15 @@ fn wrong_arguments_say_what_to_do() {
     check(&format!("{EXPLICIT}dimension {{; glob = \"span.*\"; }}"), "which is a dimension already");
     check(&format!("{EXPLICIT}events {{ enabled = true }}"), "at least one block \"dimension\"");
 }
+
+#[test]
+fn the_last_message_has_the_totals_of_new_series() {
+    let mut totals = totals(EXPLICIT);
+    totals.end();
+    let calls = points(&totals.metrics(9_000_000).unwrap(), "traces.span.metrics.calls");
+    let counts = calls
+        .iter()
+        .filter(|point| point.contains(" buy "))
+        .map(|point| point.split(' ').any(|word| word == "2"));
+    assert_eq!(counts.collect::<Vec<_>>(), [false, true], "{calls:?}");
+}

@@ -57,6 +57,13 @@ impl Totals {
         Totals { settings, instance, start, resources: HashMap::new(), series: 0, times: HashMap::new() }
     }
 
+    /// Prepares the last message: new series get their totals right after their zeros.
+    pub(crate) fn end(&mut self) {
+        if !self.settings.is_delta {
+            self.start = Start::Zero;
+        }
+    }
+
     /// Returns the number of series.
     pub(crate) fn len(&self) -> usize {
         self.series
