@@ -16,6 +16,7 @@ mod fan_out;
 mod fuzz_seeds;
 mod http_block;
 mod leaving;
+mod log_sources;
 mod one_writer;
 mod operating;
 mod otlp;
