@@ -10,6 +10,7 @@ pub(crate) fn address_of(interfaces: &[String]) -> Option<IpAddr> {
     let found = choose(interfaces, &addresses());
     if found.is_none() {
         tracing::warn!(
+            problem = false,
             interfaces = interfaces.join(","),
             "no interface of --cluster.advertise-interfaces has an address; the flag is ignored"
         );

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::advertise;
@@ -26,6 +27,7 @@ use crate::server::{self, Divert, Listener};
 use crate::service_manager::ServiceManager;
 use crate::storage;
 use crate::telemetry::{Collect, Page};
+use alloy_system::{report_panics, spawn, supervise};
 
 /// The maximum time that a leaving agent waits for other members to claim its keys. After it, the
 /// agent stops anyway.
@@ -63,6 +65,7 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     let checked = Checked::load(&flags.config, &registrations(), &hostname).map_err(anyhow::Error::msg)?;
     let Settings { logging, http, live_debugging } = checked.settings().map_err(anyhow::Error::msg)?;
     let logs = Arc::new(Logs::start(&logging)?);
+    report_panics();
     open_files::raise_limit();
     let (front, tail) = (Arc::new(server::Front::new(http)), Arc::new(server::Tail::new(live_debugging)));
 
@@ -121,41 +124,50 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     let _own_page = http_client::serve_in_memory(http_client::OWN_PAGE, own_page);
     let (stop_server, stop_member, stop_graph) =
         (CancellationToken::new(), CancellationToken::new(), CancellationToken::new());
-    let serving = tokio::spawn(listener.serve(
+    let mut serving = Some(spawn(listener.serve(
         more.ui_path_prefix.apply(server::router(state.clone())),
         front,
         links.map(divert),
         stop_server.clone(),
-    ));
-    let member = tokio::spawn(member.run(stop_member.clone()));
-    let running = tokio::spawn({
+    )));
+    let mut member = Some(spawn(member.run(stop_member.clone())));
+    let mut running = Some(spawn({
         let (graph, stop) = (graph.clone(), stop_graph.clone());
         async move { graph.run(stop).await }
-    });
-    let watching = tokio::spawn({
+    }));
+    let watching = supervise("watching the configuration", {
         let graph = graph.clone();
-        async move { watch(&graph, LOOK_EVERY, Hints::Kernel).await }
-    });
-
-    let looking = tokio::spawn(unowned_logs.follow());
-    let telling = tokio::spawn({
-        let logs = logs.clone();
-        async move {
-            loop {
-                tokio::time::sleep(REPEATS_INTERVAL).await;
-                logs.tell_repeats();
-            }
+        move || {
+            let graph = graph.clone();
+            async move { watch(&graph, LOOK_EVERY, Hints::Kernel).await }
         }
     });
+
+    let looking = supervise("looking for logs without an endpoint", move || unowned_logs.clone().follow());
+    let losses = Arc::new(server::SavedLosses::open(&flags.storage));
+    let saving = supervise("saving the list of losses", {
+        let (losses, state) = (losses.clone(), state.clone());
+        move || {
+            let (losses, state) = (losses.clone(), state.clone());
+            async move { losses.follow(&state).await }
+        }
+    });
+    let telling = supervise("counting repeated log lines", {
+        let logs = logs.clone();
+        move || tell_repeats(logs.clone())
+    });
     #[cfg(feature = "ui")]
-    let lag = tokio::spawn({
+    let lag = supervise("recording the lag of the logs", {
         let state = state.clone();
-        async move { server::LagHistory::follow(&state).await }
+        move || {
+            let state = state.clone();
+            async move { server::LagHistory::follow(&state).await }
+        }
     });
 
     // 4. When discovery has answered, the agent is ready: the node takes its share of the keys.
     let manager = Arc::new(ServiceManager::from_environment());
-    let starting = tokio::spawn({
+    let starting = spawn({
         let (ownership, state, manager) = (ownership.clone(), state.clone(), manager.clone());
         let (config, is_clustered) = (flags.config.clone(), flags.cluster.enabled);
         async move {
@@ -167,14 +179,21 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             ownership.activate().await;
             state.ready.store(true, Ordering::Relaxed);
             manager.tell("READY=1");
-            tokio::spawn(manager.watchdog());
+            spawn(manager.watchdog());
             tracing::info!(%address, node = ownership.me(), config = %config.display(), "the agent is running");
         }
     });
 
     // 5. Stop: hand over the keys, stop each component before those it sends to, finish the logs, and leave the cluster.
     let signal = loop {
-        match signals.next().await {
+        let asked = tokio::select! {
+            asked = signals.next() => asked,
+            // These tasks own the ports and the components, so only a new process can restart them.
+            () = panicked(&mut serving) => anyhow::bail!("the HTTP server has failed; start the agent again"),
+            () = panicked(&mut member) => anyhow::bail!("the cluster's task has failed; start the agent again"),
+            () = panicked(&mut running) => anyhow::bail!("the graph has failed; start the agent again"),
+        };
+        match asked {
             Asked::Stop(signal) => break signal,
             Asked::Reload => manager.reloading(graph.reload()).await,
         }
@@ -195,9 +214,11 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
             tracing::warn!(patience = ?HAND_OVER_PATIENCE, "not all keys were claimed in time; the others take them over from the copies");
         }
         stop_graph.cancel();
-        let _ = running.await;
+        ended(running).await;
         undelivered_records = Some(ownership.logs_finished().await);
         ownership.leave().await;
+        saving.abort();
+        losses.save(&state).await;
     };
     tokio::select! {
         () = handing_over => {}
@@ -205,7 +226,8 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     }
     stop_member.cancel();
     stop_server.cancel();
-    let _ = (member.await, serving.await);
+    ended(member).await;
+    ended(serving).await;
     telling.abort();
     logs.tell_repeats();
     match undelivered_records {
@@ -217,6 +239,31 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         _ => tracing::info!("stopped"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn tell_repeats(logs: Arc<Logs>) {
+    loop {
+        tokio::time::sleep(REPEATS_INTERVAL).await;
+        logs.tell_repeats();
+    }
+}
+
+/// Returns when the task has panicked. A task that ends in order, as that of a withdrawn member does, is removed.
+async fn panicked(task: &mut Option<JoinHandle<()>>) {
+    if let Some(running) = task
+        && running.await.is_err()
+    {
+        return;
+    }
+    *task = None;
+    std::future::pending().await
+}
+
+async fn ended(task: Option<JoinHandle<()>>) {
+    if let Some(task) = task {
+        // A panic is reported where it happens.
+        let _ = task.await;
+    }
 }
 
 /// Returns the cluster's flags with the addresses that depend on the machine, and the address at which the cluster shares
@@ -244,7 +291,7 @@ fn cluster_flags(flags: &RunFlags, more: &MoreFlags, http: SocketAddr) -> (Clust
 fn divert(links: Links) -> Divert {
     let take = move |stream| {
         let links = links.clone();
-        tokio::spawn(async move { links.accept(stream).await });
+        spawn(async move { links.accept(stream).await });
     };
     Divert { magic: Links::MAGIC, take: Arc::new(take) }
 }

@@ -4,6 +4,8 @@
 //! Text is read, not parsed: comments are cut off, and unit tests (the last part of a file, or a file `tests.rs`) may
 //! name what they like.
 
+#[path = "tidy/accounts.rs"]
+mod accounts;
 #[path = "tidy/layers.rs"]
 mod layers;
 #[path = "tidy/text.rs"]

@@ -149,18 +149,6 @@ fn query<'a>(given: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
 }
 
 impl Agent {
-    /// Returns another member of the cluster, which is reached in the same way.
-    pub(super) fn at(&self, address: &str) -> Agent {
-        let scheme = self.url.split_once("://").map_or("http", |(scheme, _)| scheme);
-        Agent { url: format!("{scheme}://{address}"), ..self.clone() }
-    }
-
-    /// Returns the port of the agent's URL, if it names one.
-    pub(super) fn port(&self) -> Option<u16> {
-        let address = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
-        address.split('/').next()?.rsplit_once(':')?.1.parse().ok()
-    }
-
     /// Returns the answer to a request for this path.
     pub(super) fn ask_json(&self, path: &str) -> anyhow::Result<Value> {
         self.ask_json_within(path, PATIENCE)

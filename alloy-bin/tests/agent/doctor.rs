@@ -1,10 +1,12 @@
 //! `alloy doctor` and the API behind it: what is wrong is named within seconds, and disappears from the list when it is corrected.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
+use alloy_bin::testing::{Answer, Receiver, Targets};
 
 /// The time after which a test has hung.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -73,4 +75,61 @@ fn what_is_wrong_is_named_until_it_is_corrected() {
     std::fs::write(&config, "loki.echo \"a\" { }\n").expect("a writable folder");
     agent.get("/-/reload").expect("it is accepted");
     assert_eq!(until(&agent, address, &["1 member, nothing is wrong"]), Some(0));
+}
+
+/// Starts a member that shares the targets, and sends their samples to its own receiver.
+fn member(
+    folder: &Path,
+    index: usize,
+    addresses: &[SocketAddr],
+    targets: &Targets,
+    store: &Receiver,
+) -> Process {
+    let text = format!(
+        "prometheus.scrape \"all\" {{; targets = {}; forward_to = [prometheus.remote_write.store.receiver]; \
+         scrape_interval = \"5s\"; scrape_timeout = \"5s\"; clustering {{; enabled = true; }}; }}; \
+         prometheus.remote_write \"store\" {{; endpoint {{; url = {:?}; }}; }}; ",
+        targets.to_configuration(),
+        store.write_url()
+    );
+    let (name, config) = (["one", "two"][index], folder.join(format!("{index}.alloy")));
+    std::fs::write(&config, text.replace("; ", "\n")).expect("a writable folder");
+    let flags = Flags { config, folder: folder.to_owned(), name, address: addresses[index], join: addresses };
+    Process::start(Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags)).expect("it starts")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loss_on_one_member_is_listed_by_the_other_and_outlives_a_restart() {
+    let (folder, addresses) =
+        (tempfile::tempdir().expect("a folder"), free_addresses(2).expect("free ports"));
+    let targets = Targets::start(20, 1).await.expect("a free port");
+    let (good, bad) = (Receiver::start().await.expect("a port"), Receiver::start().await.expect("a port"));
+    bad.answer(Answer::RefuseSaying(400, "no such tenant"));
+    let one = member(folder.path(), 0, &addresses, &targets, &good);
+    let mut two = member(folder.path(), 1, &addresses, &targets, &bad);
+    let loss = [
+        "error: Data lost (two)",
+        "prometheus.remote_write.store: ",
+        " items, ",
+        "no such tenant",
+        "2 members",
+    ];
+    tokio::task::block_in_place(|| {
+        assert_eq!(until(&one, addresses[0], &loss), Some(1));
+        #[cfg(feature = "ui")]
+        assert!(one.get("/").expect("it answers").contains("no such tenant"));
+        let metrics = two.get("/metrics").expect("it answers");
+        assert!(metrics.contains("alloy_problems{severity=\"error\",title=\"Data lost\"} 1"), "{metrics}");
+
+        two.terminate(PATIENCE).expect("it ends");
+        bad.answer(Answer::Accept);
+        two.start_again().expect("it starts");
+        until(&one, addresses[0], &loss);
+    });
+    let said = two.last_words(usize::MAX);
+    let line = said.lines().find(|line| line.contains("refused for good")).expect("the loss is logged");
+    assert!(
+        line.contains("component_id=prometheus.remote_write.store") && !line.contains("problem="),
+        "{line}"
+    );
 }

@@ -3,6 +3,8 @@
 //! optional.
 #![cfg(all(feature = "otelcol", feature = "process", feature = "pyroscope"))]
 
+mod balance;
+
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -224,6 +226,11 @@ impl World {
         text +=
             &format!("test.source \"a\" {{; {argument} = [{}, {rest}]; }}; ", input(first.0, "first", kind));
 
+        World::run(&text).await
+    }
+
+    /// Starts a configuration, in which `ADDRESS` stands for the endpoint.
+    async fn run(text: &str) -> World {
         let (endpoint, folder) =
             (Receiver::start().await.expect("a free port"), tempfile::tempdir().expect("a folder"));
         endpoint.answer(Answer::Refuse(503));
@@ -282,6 +289,15 @@ async fn check_all_or_nothing(between: Option<Between>, small: Sink) {
     let counts = counts.map(|(label, counter)| world.count(label, counter));
     assert!((5..BATCHES - 5).contains(&accepted), "{between:?} {small:?}: {accepted}");
     assert_eq!(counts, [accepted; 3], "{between:?} {small:?}");
+    for label in ["first", "second", "small"].into_iter().chain(between.map(|_| "between")) {
+        let balance = world.balance(label);
+        let kept = if label == "between" { balance.sent } else { balance.waiting };
+        assert_eq!(
+            (balance.received, kept, balance.lost),
+            (accepted, accepted, 0),
+            "{between:?} {small:?} {label}"
+        );
+    }
     world.end().await;
 }
 
@@ -309,6 +325,8 @@ async fn an_optional_sink_drops_and_counts_and_holds_nobody_up() {
         let (stored, dropped) =
             (world.count("small", sink.3), world.count("small", "alloy_wal_dropped_items_total"));
         assert!(dropped > 0, "{sink:?}");
+        let balance = world.balance("small");
+        assert_eq!((balance.received, balance.waiting, balance.lost), (BATCHES, stored, dropped), "{sink:?}");
         assert_eq!(
             [world.count("first", sink.3), world.count("second", sink.3), stored + dropped],
             [BATCHES; 3]

@@ -307,7 +307,9 @@ async fn a_request_that_is_stored_in_part_is_sent_once_and_counted_as_far_as_is_
     world.assert_good_are_stored(&items).await;
     for sink in SINKS {
         assert_eq!(world.backend(sink).seen.len(), 20, "{sink:?}");
-        let counts = (world.metric(sink, "reason=\"stream_limit\""), world.metric(sink, "uncertain_items"));
+        let lost = world.metric(sink, "fate=\"lost\",reason=\"stream_limit\"");
+        assert_eq!(world.metric(sink, "reason=\"stream_limit\""), 2 * lost, "the sink's own metric agrees");
+        let counts = (lost, world.metric(sink, "uncertain_items"));
         assert_eq!(counts, if sink == Sink::Pyroscope { (5, 0) } else { (1, 19) }, "{sink:?}");
     }
 }

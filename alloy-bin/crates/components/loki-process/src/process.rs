@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::stages::Pipeline;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver, Unfinished,
+    export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
@@ -74,6 +75,7 @@ impl Receiver {
 impl Component for Process {
     const NAME: &'static str = "loki.process";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

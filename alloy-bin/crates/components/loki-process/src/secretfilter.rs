@@ -12,7 +12,8 @@ use sha1::{Digest, Sha1};
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, LogsReceiver, Unfinished, export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver, Unfinished,
+    export,
 };
 use alloy_config::{Body, Decode, Value, ignore_with_warning};
 use alloy_formats::hex;
@@ -178,6 +179,7 @@ impl ActiveSettings {
 impl Component for SecretFilter {
     const NAME: &'static str = "loki.secretfilter";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(Arguments { forward_to, settings }: Arguments, context: Context) -> anyhow::Result<Self> {

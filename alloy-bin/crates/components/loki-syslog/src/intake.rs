@@ -112,6 +112,11 @@ impl Intake {
         for ((sender, frame), taken_ns) in messages.iter().zip(first_ns..) {
             lanes[Lanes::of(sender.address)].extend(self.line(&now.rules, reading, sender, frame, taken_ns));
         }
+        let left_out = messages.len() - lanes.iter().map(Vec::len).sum::<usize>();
+        if left_out > 0 {
+            // These messages are empty, or the rules drop them.
+            discard(&Reason::filtered("configuration"), left_out as u64, "");
+        }
         for (lane, lines) in lanes.into_iter().enumerate().filter(|(_, lines)| !lines.is_empty()) {
             self.forward(lane, lines).await;
         }

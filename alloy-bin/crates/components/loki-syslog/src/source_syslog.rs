@@ -57,7 +57,12 @@ impl Component for SourceSyslog {
         let mut listeners = JoinSet::new();
         for (index, (socket, tls)) in self.sockets.iter().enumerate() {
             let port = Port { intake: self.intake.clone(), index, socket: socket.clone(), tls: tls.clone() };
-            listeners.spawn(listen(Arc::new(port), self.open.clone(), self.health.clone(), stop.clone()));
+            listeners.spawn(alloy_system::essential(listen(
+                Arc::new(port),
+                self.open.clone(),
+                self.health.clone(),
+                stop.clone(),
+            )));
         }
         let listening = async {
             stop.cancelled().await;

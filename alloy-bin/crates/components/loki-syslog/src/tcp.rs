@@ -75,7 +75,10 @@ impl Port {
                 () = stop.cancelled() => break,
             };
             match accepted {
-                Ok(accepted) => _ = connections.spawn(self.clone().connection(accepted, closed.clone())),
+                Ok(accepted) => {
+                    _ = connections
+                        .spawn(alloy_system::inherit(self.clone().connection(accepted, closed.clone())))
+                }
                 Err(error) => {
                     // The usual reason is a lack of file descriptors. The pause keeps the loop from spinning.
                     tracing::warn!(component_id = &*self.intake.id, %error, "cannot accept a connection");
@@ -85,7 +88,7 @@ impl Port {
             while connections.try_join_next().is_some() {}
         }
         for accepted in accept_last(tcp, &room) {
-            connections.spawn(self.clone().connection(accepted, closed.clone()));
+            connections.spawn(alloy_system::inherit(self.clone().connection(accepted, closed.clone())));
         }
         closed.cancel();
         while connections.join_next().await.is_some() {}
@@ -113,9 +116,7 @@ impl Port {
                 match accepted {
                     Some(Ok(stream)) => self.read(Stream::Tls(Box::new(stream)), address, closed).await,
                     // The sender was informed by an alert.
-                    Some(Err(error)) => {
-                        tracing::warn!(component_id = &*self.intake.id, sender = %address, %error, "a TLS handshake has failed");
-                    }
+                    Some(Err(error)) => alloy_server::report_handshake(&error),
                     None => {}
                 }
             }

@@ -30,6 +30,7 @@ pub(crate) async fn serve(
     stop: CancellationToken,
 ) {
     alloy_server::datagrams::enlarge_buffer(&udp);
+    let overruns = alloy_server::datagrams::watch(udp.local_addr().ok(), stop.clone());
     let (queue, waiting) = mpsc::channel(socket.queue);
     let receive = async move {
         let mut buffer = vec![0; socket.bytes_max + 1];
@@ -47,7 +48,7 @@ pub(crate) async fn serve(
             let _ = queue.send(datagram(&buffer[..length], from, socket)).await;
         }
     };
-    tokio::join!(receive, forward(waiting, intake, index, socket));
+    tokio::join!(receive, forward(waiting, intake, index, socket), overruns);
 }
 
 fn datagram(bytes: &[u8], from: SocketAddr, socket: &Socket) -> Datagram {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::LogBatch;
 
@@ -30,6 +30,7 @@ struct Printer {
 impl Component for Echo {
     const NAME: &'static str = "loki.echo";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
+    const FLOW: Flow = Flow::Ends;
     type Arguments = Arguments;
 
     fn build(_arguments: Arguments, context: Context) -> anyhow::Result<Self> {

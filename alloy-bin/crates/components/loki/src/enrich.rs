@@ -5,7 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, Context, Enriched, Enrichment, ExportType, Fanout, LogsReceiver, export};
+use alloy_component::{
+    Component, Context, Enriched, Enrichment, ExportType, Fanout, Flow, LogsReceiver, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::LogBatch;
 
@@ -31,6 +33,7 @@ pub struct Enrich(Arc<Enriched<LogBatch>>);
 impl Component for Enrich {
     const NAME: &'static str = "loki.enrich";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(Arguments { forward_to, enrichment }: Arguments, context: Context) -> anyhow::Result<Self> {

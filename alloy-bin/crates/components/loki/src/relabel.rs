@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, LogsReceiver,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow, LogsReceiver,
     Unfinished, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
@@ -116,6 +116,7 @@ impl Component for Relabel {
     const NAME: &'static str = "loki.relabel";
     const EXPORTS: &'static [ExportType] =
         &[("receiver", export::logs_receiver), ("rules", Rules::placeholder)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -323,7 +323,7 @@ impl Reading {
         let (fanout, folder, cursor) = (self.fanout.clone(), self.base.storage.clone(), self.cursor.clone());
         self.saved.clone_from(&cursor);
         self.save = cursor.map(|cursor| {
-            tokio::spawn(async move {
+            alloy_system::spawn(async move {
                 // IMPORTANT: after a power loss, the saved cursor must not be ahead of the
                 // receivers' logs.
                 fanout.durable().await;

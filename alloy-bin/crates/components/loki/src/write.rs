@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use self::limits::Limits;
-use alloy_component::{ConsumeError, Context, ExportType, export};
+use alloy_component::{ConsumeError, Context, ExportType, Reason, discard, export};
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_delivery::{
     Batching, EndpointBlock, Form, Group, Options, Piece, Policy, Rejection, Retry, RetryLimit, Sink,
@@ -18,6 +18,12 @@ use alloy_formats::telemetry::{Labels, LogBatch, LogStream, Page, TENANT_LABEL, 
 use alloy_formats::{LOKI_PUSH_HEADERS, LokiPushEncoder, compress, decompressed_len, join, split};
 
 mod limits;
+
+const BAD_TENANT: Reason = Reason::lost(
+    "invalid_tenant",
+    "dropped lines whose tenant is no valid name",
+    "Correct the stage or the rule that sets the tenant.",
+);
 
 /// The arguments of the block.
 #[derive(Debug, Clone, PartialEq)]
@@ -166,6 +172,9 @@ impl Sink for Endpoints {
         self.all.store(&self.id, |_| &pieces).await?;
         for (outbox, _) in self.all.iter() {
             outbox.figures().rejected(homeless, Rejection::Invalid);
+        }
+        if homeless > 0 {
+            discard(&BAD_TENANT, homeless, "");
         }
         Ok(())
     }

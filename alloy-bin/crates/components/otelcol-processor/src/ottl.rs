@@ -9,10 +9,18 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, ExportType, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, ExportType, Flow, OtelConsumer, Reason, discard_otlp, export,
+};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_ottl::{Context, ErrorMode, Fault, Refused, Report};
+
+const FAILED: Reason = Reason::lost(
+    "statement_failed",
+    "a statement has failed, so its whole message is dropped",
+    "Correct the statement, or set `error_mode = \"ignore\"`.",
+);
 
 /// The argument `error_mode`.
 #[derive(Clone, Copy, Default)]
@@ -117,6 +125,7 @@ pub struct OttlProcessor<W> {
 impl<W: ComponentWork> Component for OttlProcessor<W> {
     const NAME: &str = W::NAME;
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments<W>;
 
     fn build(arguments: Arguments<W>, context: alloy_component::Context) -> anyhow::Result<Self> {
@@ -250,7 +259,8 @@ impl<W: Work> Consumer<OtlpBatch> for Stage<W> {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let (work, output) = self.now();
         if output.of(batch.signal).is_empty() {
-            return Ok(());
+            // The output counts data for which it has no consumer.
+            return output.offer(batch).await;
         }
         let mut complain =
             |statement: &str, mode, fault: &Fault| self.complaints.note(statement, mode, fault);
@@ -259,7 +269,7 @@ impl<W: Work> Consumer<OtlpBatch> for Stage<W> {
             Err(fault) => {
                 // The same message would fail again, so its sender is told that it is gone.
                 self.given_up.fetch_add(batch.items.into(), Ordering::Relaxed);
-                batch.dropped.note(batch.items.into(), &format!("{}: {fault}", self.id));
+                discard_otlp(batch, &FAILED, batch.items.into(), &format!("{}: {fault}", self.id));
                 return Ok(());
             }
         };

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 
@@ -61,6 +61,7 @@ impl<P> Stage<P> {
 impl<P: Process> Component for Processor<P> {
     const NAME: &str = P::NAME;
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments<P>;
 
     fn build(arguments: Arguments<P>, context: Context) -> anyhow::Result<Self> {
@@ -91,7 +92,8 @@ impl<P: Process> Consumer<OtlpBatch> for Stage<P> {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let (process, output) = self.now();
         if output.of(batch.signal).is_empty() {
-            return Ok(());
+            // The output counts data for which it has no consumer.
+            return output.offer(batch).await;
         }
         let processed = process.process(batch);
         if processed.body.is_empty() { Ok(()) } else { output.offer(&processed).await }

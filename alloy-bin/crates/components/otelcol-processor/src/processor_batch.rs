@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Histogram, OtlpBatch, Page, metrics, write_metrics};
@@ -107,6 +107,7 @@ impl Shared {
 impl Component for ProcessorBatch {
     const NAME: &'static str = "otelcol.processor.batch";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -151,7 +152,8 @@ impl Component for ProcessorBatch {
 impl Consumer<OtlpBatch> for Shared {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if self.output().of(batch.signal).is_empty() {
-            return Ok(());
+            // The output counts data for which it has no consumer.
+            return self.output().offer(batch).await;
         }
         let (answer, answered) = oneshot::channel();
         let closed = || ConsumeError::Closed { by: self.id.to_string(), reason: "it is stopping".to_owned() };

@@ -13,7 +13,9 @@ use crate::awaited::Awaited;
 use crate::kubernetes_access::kubernetes_access;
 use crate::output::{DebugMetrics, Output};
 use crate::pods::{Filter, Index, Objects, Plan, Rules, complete, describe_surroundings, identify};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics, write_metrics};
 use alloy_kube_client::{Access, Api};
@@ -91,6 +93,7 @@ impl Stage {
 impl Component for ProcessorK8sattributes {
     const NAME: &'static str = "otelcol.processor.k8sattributes";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -202,7 +205,8 @@ impl Consumer<OtlpBatch> for Stage {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let output = self.output();
         if output.of(batch.signal).is_empty() {
-            return Ok(());
+            // The output counts data for which it has no consumer.
+            return output.offer(batch).await;
         }
         let objects = if self.passes_through { None } else { Some(self.objects.get(&self.id).await?) };
         let mut edit = Edit {

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::output::{DebugMetrics, Output};
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
 };
 use alloy_config::{Body, ByteSize, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
@@ -114,6 +114,7 @@ impl Gate {
 impl Component for ProcessorMemoryLimiter {
     const NAME: &'static str = "otelcol.processor.memory_limiter";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

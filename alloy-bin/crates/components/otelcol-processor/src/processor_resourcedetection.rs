@@ -13,7 +13,9 @@ use crate::awaited::Awaited;
 use crate::detection::KubernetesNode;
 use crate::detection::{Detected, Docker, RETRY, System, environment};
 use crate::output::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Health, OtelConsumer, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, Health, OtelConsumer, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp_core::{OtlpEditor, OtlpResource, edit_otlp};
@@ -147,6 +149,7 @@ impl Stage {
 impl Component for ProcessorResourcedetection {
     const NAME: &'static str = "otelcol.processor.resourcedetection";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -277,7 +280,8 @@ impl Consumer<OtlpBatch> for Stage {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let output = self.output();
         if output.of(batch.signal).is_empty() {
-            return Ok(());
+            // The output counts data for which it has no consumer.
+            return output.offer(batch).await;
         }
         let detected = self.detected.get(&self.id).await?;
         let mut describe = Describe { detected: &detected, overrides: self.overrides };

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::INSTANCE;
 use crate::summaries::Instance;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
 use alloy_otlp_core::{
@@ -65,6 +65,7 @@ metrics! {
 impl Component for ConnectorHostInfo {
     const NAME: &'static str = "otelcol.connector.host_info";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -106,7 +107,7 @@ impl ConnectorHostInfo {
         let batch =
             metrics(seen.iter().map(String::as_str), self.instance.of_member(), now.as_nanos() as u64);
         if let Err(error) = self.hosts.now().1.offer(&batch).await {
-            tracing::warn!(component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");
+            tracing::warn!(problem = false, component_id = &*self.id, %error, hosts = seen.len(), "the hosts are sent later");
             self.hosts.seen().extend(seen);
         }
     }

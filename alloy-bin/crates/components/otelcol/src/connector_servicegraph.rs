@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::otlp::{DebugMetrics, Output};
 use crate::servicegraph::{Graph, Settings};
 use crate::summaries::{Instance, Summaries};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
 use alloy_ownership::Sharing;
@@ -77,6 +77,7 @@ fn unix_ns() -> u64 {
 impl Component for ConnectorServicegraph {
     const NAME: &'static str = "otelcol.connector.servicegraph";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::Output;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
@@ -90,6 +90,7 @@ impl Writer {
 impl Component for ConnectorSpanlogs {
     const NAME: &'static str = "otelcol.connector.spanlogs";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
 use crate::summaries::{Instance, Summaries};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
 use alloy_ownership::Sharing;
@@ -56,6 +56,7 @@ impl Counter {
 impl Component for ConnectorSpanmetrics {
     const NAME: &'static str = "otelcol.connector.spanmetrics";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

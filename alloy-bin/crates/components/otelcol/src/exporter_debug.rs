@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::DebugMetrics;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::print_otlp;
@@ -84,6 +84,7 @@ impl State {
 impl Component for ExporterDebug {
     const NAME: &'static str = "otelcol.exporter.debug";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Ends;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

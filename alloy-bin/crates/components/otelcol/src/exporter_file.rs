@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::DebugMetrics;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, OtelConsumer, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::OtlpBatch;
 use alloy_otlp_core::otlp_to_json;
@@ -145,6 +145,7 @@ fn rotate(path: &Path, files_max: usize) -> std::io::Result<()> {
 impl Component for ExporterFile {
     const NAME: &'static str = "otelcol.exporter.file";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Ends;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

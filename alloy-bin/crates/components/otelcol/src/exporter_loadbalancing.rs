@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::balancing::{OfSignal, Resolver, Routing, SLOTS, Slots};
+use crate::losses::WRONG_SIGNAL;
 use crate::otlp::{Balance, ClientBlock, Common, DebugMetrics, Destination, Exporter, grpc_urls};
-use alloy_component::{ConsumeError, Context, ExportType};
+use alloy_component::{ConsumeError, Context, ExportType, discard_otlp};
 use alloy_config::{Body, Decode};
 use alloy_delivery::{Backends, Dialect, Group, Sink, SinkArguments, SinkComponent};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
@@ -136,7 +137,7 @@ impl Sink for Balancer {
     async fn store(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal == Signal::Metrics {
             let reason = "otelcol.exporter.loadbalancing takes traces and logs";
-            batch.dropped.note(batch.items.into(), reason);
+            discard_otlp(batch, &WRONG_SIGNAL, batch.items.into(), reason);
             return Ok(());
         }
         self.exporter.store(batch).await

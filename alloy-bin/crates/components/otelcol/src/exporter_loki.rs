@@ -8,8 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Fanout, LogsReceiver, OtelConsumer, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, LogsReceiver, OtelConsumer,
+    discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, OtlpBatch, Page, Signal, metrics, write_metrics};
@@ -50,6 +52,7 @@ impl Bridge {
 impl Component for ExporterLoki {
     const NAME: &'static str = "otelcol.exporter.loki";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -82,7 +85,7 @@ impl Component for ExporterLoki {
 impl Consumer<OtlpBatch> for Bridge {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal != Signal::Logs {
-            batch.dropped.note(batch.items.into(), "otelcol.exporter.loki takes logs alone");
+            discard_otlp(batch, &WRONG_SIGNAL, batch.items.into(), "otelcol.exporter.loki takes logs alone");
             return Ok(());
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -96,7 +99,7 @@ impl Consumer<OtlpBatch> for Bridge {
         self.processed.fetch_add(lines.len() as u64, Ordering::Relaxed);
         if dropped > 0 {
             self.failed.fetch_add(dropped, Ordering::Relaxed);
-            batch.dropped.note(dropped, reason);
+            discard_otlp(batch, &NOT_CONVERTIBLE, dropped, reason);
         }
         Ok(())
     }

@@ -23,10 +23,11 @@ use tokio_util::sync::CancellationToken;
 use self::collisions::{COLLISION, Collisions};
 use self::known_series::{KnownSeries, Next};
 use self::sharing::Shared;
+use crate::losses::{NOT_CONVERTIBLE, WRONG_SIGNAL};
 use crate::otlp::DebugMetrics;
 use alloy_component::{
-    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, MetricsReceiver, OtelConsumer,
-    export,
+    Attempt, Component, ConsumeError, Consumer, Context, ExportType, Fanout, Flow, MetricsReceiver,
+    OtelConsumer, discard_otlp, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{
@@ -261,7 +262,7 @@ impl Bridge {
         }
         if dropped > 0 {
             self.dropped.fetch_add(dropped, Ordering::Relaxed);
-            batch.dropped.note(dropped, reason);
+            discard_otlp(batch, &NOT_CONVERTIBLE, dropped, reason);
         }
         result
     }
@@ -279,6 +280,7 @@ impl Bridge {
 impl Component for ExporterPrometheus {
     const NAME: &'static str = "otelcol.exporter.prometheus";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -336,7 +338,12 @@ impl Component for ExporterPrometheus {
 impl Consumer<OtlpBatch> for Bridge {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         if batch.signal != Signal::Metrics {
-            batch.dropped.note(batch.items.into(), "otelcol.exporter.prometheus takes metrics alone");
+            discard_otlp(
+                batch,
+                &WRONG_SIGNAL,
+                batch.items.into(),
+                "otelcol.exporter.prometheus takes metrics alone",
+            );
             return Ok(());
         }
         self.write(batch, None).await

@@ -19,6 +19,7 @@ pub mod exporter_otlp;
 pub mod exporter_otlphttp;
 pub mod exporter_prometheus;
 mod filelog;
+mod losses;
 pub mod otlp;
 pub mod processor_tail_sampling;
 pub mod receiver_filelog;

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::otlp::{DebugMetrics, Output};
 use crate::tail_sampling::{Settings, TraceBuffer};
-use alloy_component::{Component, Context, ExportType, export};
+use alloy_component::{Component, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::Page;
 use alloy_ownership::Sharing;
@@ -37,6 +37,7 @@ pub struct ProcessorTailSampling {
 impl Component for ProcessorTailSampling {
     const NAME: &'static str = "otelcol.processor.tail_sampling";
     const EXPORTS: &'static [ExportType] = &[("input", export::otel_consumer)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

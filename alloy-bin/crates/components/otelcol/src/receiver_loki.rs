@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use crate::otlp::Output;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, LogsReceiver, export};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, LogsReceiver, export};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{LogBatch, Signal};
 use alloy_otlp_core::loki_to_otlp;
@@ -37,6 +37,7 @@ impl Bridge {
 impl Component for ReceiverLoki {
     const NAME: &'static str = "otelcol.receiver.loki";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::logs_receiver)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -7,8 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::NOT_CONVERTIBLE;
 use crate::otlp::{DebugMetrics, Output};
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, MetricsReceiver, discard, export,
+};
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, Page, SampleBatch, Signal, metrics};
 use alloy_otlp_core::prometheus_to_otlp;
@@ -48,6 +51,7 @@ impl Bridge {
 impl Component for ReceiverPrometheus {
     const NAME: &'static str = "otelcol.receiver.prometheus";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::metrics_receiver)];
+    const FLOW: Flow = Flow::Converts;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
@@ -84,7 +88,10 @@ impl Consumer<SampleBatch> for Bridge {
             next.hand_on(&metrics).await?;
         }
         self.points.fetch_add(metrics.items.into(), Ordering::Relaxed);
-        self.dropped.fetch_add(dropped, Ordering::Relaxed);
+        if dropped > 0 {
+            self.dropped.fetch_add(dropped, Ordering::Relaxed);
+            discard(&NOT_CONVERTIBLE, dropped, "samples that form no data point of OTLP");
+        }
         Ok(())
     }
 

@@ -5,8 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use crate::otlp::Output;
-use alloy_component::{Attempt, Context};
+use alloy_component::{Attempt, Context, Reason, discard};
 use alloy_formats::telemetry::{OtlpBatch, metrics};
+
+const NO_ROOM: Reason = Reason::lost(
+    "no_room",
+    "metrics of spans were dropped, because their consumers took nothing for too long",
+    "Repair the components in `output`.",
+);
 
 /// The largest number of messages that wait for consumers without room.
 const WAITING_MAX: usize = 10;
@@ -56,6 +62,7 @@ impl Summaries {
                 && let Some(oldest) = waiting.pop_front()
             {
                 self.dropped.fetch_add(oldest.items.into(), Ordering::Relaxed);
+                discard(&NO_ROOM, oldest.items.into(), "");
             }
         }
         loop {
@@ -63,7 +70,7 @@ impl Summaries {
             let Some(next) = next else { return };
             // This may run in the task of a sender of spans, whose attempt does not apply to these metrics.
             if let Err(error) = Attempt::Repeatable.scope(output.offer(&next)).await {
-                tracing::warn!(component_id = id, %error, "metrics of spans are sent later");
+                tracing::warn!(problem = false, component_id = id, %error, "metrics of spans are sent later");
                 return;
             }
             self.waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();

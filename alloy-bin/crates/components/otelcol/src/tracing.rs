@@ -10,12 +10,18 @@ use async_trait::async_trait;
 use serde_json::{Value as Json, json};
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer};
+use alloy_component::{Component, ConsumeError, Context, ExportType, Fanout, OtelConsumer, Reason, discard};
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::{
     OtlpBatch, Page, Signal, WorkDone, note_work, random, take_work, write_metrics,
 };
 use alloy_otlp_core::otlp_from_json;
+
+const TOO_MANY: Reason = Reason::lost(
+    "buffer_full",
+    "the agent's own spans come faster than they are sent",
+    "Lower `sampling_fraction`.",
+);
 
 /// Interval at which spans are sent.
 const PACE: Duration = Duration::from_secs(1);
@@ -57,7 +63,10 @@ impl Tracing {
     async fn send(&self) {
         let (done, left_out) = take_work();
         self.spans.fetch_add(done.len() as u64 + left_out, Ordering::Relaxed);
-        self.dropped.fetch_add(left_out, Ordering::Relaxed);
+        if left_out > 0 {
+            self.dropped.fetch_add(left_out, Ordering::Relaxed);
+            discard(&TOO_MANY, left_out, "");
+        }
         let (_, consumers) = self.now.lock().expect("no code panics while holding it").clone();
         for done in done.chunks(BATCH) {
             if let Err(error) = self.offer(done, &consumers).await {

@@ -19,9 +19,15 @@ use tokio_util::sync::CancellationToken;
 use self::arguments::Arguments;
 use self::host::{Host, gauge};
 use super::exporter;
-use alloy_component::{Component, Context, ExportType};
+use alloy_component::{Component, Context, ExportType, Fault};
 use alloy_formats::telemetry::Page;
 use alloy_http::InMemoryPage;
+
+const COLLECTOR_FAILS: Fault = Fault::warning(
+    "Collector fails",
+    "a collector fails",
+    "Give the agent the rights and mounts that it needs, or name it in `disable_collectors`.",
+);
 
 mod adjtimex;
 mod arguments;
@@ -98,9 +104,8 @@ impl Host {
                 // The machine does not have this hardware or feature.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {
-                    if failing.insert(collector.name) {
-                        tracing::warn!(collector = collector.name, %error, "a collector fails");
-                    }
+                    let condition = failing.entry(collector.name).or_default();
+                    condition.raise(&COLLECTOR_FAILS, format_args!("{}: {error}", collector.name));
                 }
             }
         }

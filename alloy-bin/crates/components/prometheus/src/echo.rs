@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, MetricsReceiver, export};
+use alloy_component::{
+    Component, ConsumeError, Consumer, Context, ExportType, Flow, MetricsReceiver, export,
+};
 use alloy_config::{Body, ConversionError, Decode, FromValue, Value};
 use alloy_formats::telemetry::{LabelsRef, Sample, SampleBatch};
 
@@ -52,6 +54,7 @@ struct Printer {
 impl Component for Echo {
     const NAME: &'static str = "prometheus.echo";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::metrics_receiver)];
+    const FLOW: Flow = Flow::Ends;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

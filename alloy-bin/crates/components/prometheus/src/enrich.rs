@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, Enrichment, ExportType, Fanout, Flow, MetricsReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
@@ -74,6 +74,7 @@ impl Receiver {
 impl Component for Enrich {
     const NAME: &'static str = "prometheus.enrich";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::metrics_receiver)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, MetricsReceiver, export,
+    Component, ConsumeError, Consumer, Context, ExportType, Exports, Fanout, Flow, MetricsReceiver, export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, Page, SampleBatch, write_metrics};
@@ -82,6 +82,7 @@ impl Component for Relabel {
     const NAME: &'static str = "prometheus.relabel";
     const EXPORTS: &'static [ExportType] =
         &[("receiver", export::metrics_receiver), ("rules", Rules::placeholder)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -18,7 +18,7 @@ use http::HeaderValue;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use alloy_component::{ConsumeError, Context, ExportType, export};
+use alloy_component::{ConsumeError, Context, ExportType, Flow, export};
 use alloy_delivery::{
     Batching, Form, Group, NewerForm, OnTooManyRequests, Options, Outbox, Piece, Policy, Retry, Sink,
     SinkArguments, SinkComponent, WalSettings,
@@ -157,7 +157,7 @@ impl SinkArguments for Arguments {
         let mut senders = JoinSet::new();
         for index in 0..endpoints.all.iter().len() {
             let endpoints = endpoints.clone();
-            senders.spawn(async move { endpoints.send_metadata(index).await });
+            senders.spawn(alloy_component::essential(async move { endpoints.send_metadata(index).await }));
         }
         while senders.join_next().await.is_some() {}
     }
@@ -193,6 +193,7 @@ impl Endpoints {
 
 impl Sink for Endpoints {
     const EXPORT: ExportType = ("receiver", export::metrics_receiver);
+    const FLOW: Flow = Flow::FiltersAndStores;
     type Batch = SampleBatch;
     type Endpoint = EndpointState;
 

@@ -127,6 +127,11 @@ impl Component for Scrape {
         self.scraper.run(stop).await;
     }
 
+    fn target(&self, key: u64) -> Option<SharedTarget> {
+        let before = self.before.lock().expect("no code panics while holding it");
+        before.as_ref()?.made.find(|made| made.as_ref().is_ok_and(|(spec, _)| spec.key == key))
+    }
+
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
         self.scraper.check(arguments.clustering.sharing)?;
         self.adopt(arguments);

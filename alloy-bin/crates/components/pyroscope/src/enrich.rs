@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, Context, Enriched, Enrichment, ExportType, Fanout, ProfilesReceiver, export,
+    Component, Context, Enriched, Enrichment, ExportType, Fanout, Flow, ProfilesReceiver, export,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::ProfileBatch;
@@ -33,6 +33,7 @@ pub struct Enrich(Arc<Enriched<ProfileBatch>>);
 impl Component for Enrich {
     const NAME: &'static str = "pyroscope.enrich";
     const EXPORTS: &'static [ExportType] = &[("receiver", export::profiles_receiver)];
+    const FLOW: Flow = Flow::Passes;
     type Arguments = Arguments;
 
     fn build(Arguments { forward_to, enrichment }: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, ProfilesReceiver,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow, ProfilesReceiver,
     export,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
@@ -68,6 +68,7 @@ impl Component for Relabel {
     const NAME: &'static str = "pyroscope.relabel";
     const EXPORTS: &'static [ExportType] =
         &[("receiver", export::profiles_receiver), ("rules", Rules::placeholder)];
+    const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {

@@ -31,13 +31,19 @@ use self::arguments::Options;
 use self::fetch::fetch;
 use self::increase::Increase;
 use self::job::{Job, Jobs};
-use alloy_component::{Component, Context, ExportType, Fanout, Health, MadeOf};
+use alloy_component::{Component, Condition, Context, ExportType, Fanout, Fault, Health, MadeOf};
 use alloy_formats::telemetry::{
     Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
 };
 use alloy_http::HttpClient;
 use alloy_ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_scraping::{Slots, now_ms};
+
+const NOT_FETCHED: Fault = Fault::error(
+    "Profiles missing",
+    "cannot fetch a profile",
+    "Check the target, or disable this type of profile.",
+);
 
 /// The `pyroscope.scrape` component.
 pub struct Scrape {
@@ -123,7 +129,13 @@ impl Scrape {
         let (jobs, client) = (plan.targets.get(&key)?.clone(), plan.client.clone()?);
         let mut tasks = JoinSet::new();
         for place in 0..jobs.all.len() {
-            tasks.spawn(follow(jobs.clone(), place, client.clone(), self.shared.clone(), self.id.clone()));
+            tasks.spawn(alloy_component::essential(follow(
+                jobs.clone(),
+                place,
+                client.clone(),
+                self.shared.clone(),
+                self.id.clone(),
+            )));
         }
         Some(RunningTarget { jobs, generation: plan.generation, _tasks: tasks })
     }
@@ -216,7 +228,7 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
     let slot_key = XxHash64::oneshot(jobs.key, job.url.to_string().as_bytes());
     let slots = Slots::new(slot_key, job.interval.as_millis() as i64);
     let mut increase = (!job.counted.is_empty()).then(|| Increase::new(job.counted));
-    let mut is_failing = false;
+    let failing = Condition::default();
     loop {
         let now = now_ms();
         let wait = u64::try_from(slots.after(now) - now).unwrap_or_default();
@@ -235,7 +247,7 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
         };
         match result {
             Ok(profile) => {
-                if std::mem::take(&mut is_failing) {
+                if failing.clear() {
                     tracing::info!(component_id = &*id, url = %job.url, "the profile can be fetched again");
                 }
                 if let Some(profile) = profile {
@@ -244,10 +256,7 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
             }
             Err(error) => {
                 shared.failures.fetch_add(1, Relaxed);
-                if !std::mem::replace(&mut is_failing, true) {
-                    let error = format!("{error:#}");
-                    tracing::warn!(component_id = &*id, url = %job.url, error, "cannot fetch a profile");
-                }
+                failing.raise(&NOT_FETCHED, format_args!("{}: {error:#}", job.url));
             }
         }
     }

@@ -21,6 +21,7 @@ use alloy_relabel::Rules;
 
 use super::changes::Changes;
 use super::values::{self, ExportType};
+use alloy_system::{Account, Flow};
 
 /// A running part of the pipeline. The component's name tells where its source file is.
 ///
@@ -49,6 +50,9 @@ pub trait Component: Send + Sync + Sized + 'static {
     /// component beside the running one, so that the rest of the new configuration is evaluated with
     /// the new exports. The two components must not exclude each other.
     const EXPORTS_DATA: bool = false;
+    /// The relation between the items that the component takes and those that it passes on. Each component that
+    /// exports a receiver declares it.
+    const FLOW: Flow = Flow::Source;
     /// The type of the decoded block.
     type Arguments: Decode + Send + 'static;
 
@@ -68,6 +72,11 @@ pub trait Component: Send + Sync + Sized + 'static {
     /// Returns the targets that the component is given and the rules that it applies to them, for
     /// status pages. `None` if the component relabels no targets.
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
+        None
+    }
+
+    /// Returns the target with this key as the component was given it, for status pages.
+    fn target(&self, _key: u64) -> Option<SharedTarget> {
         None
     }
 
@@ -192,6 +201,7 @@ impl Exports {
 #[derive(Clone, Default)]
 pub struct Health {
     troubles: Arc<Mutex<Troubles>>,
+    account: Account,
 }
 
 /// The current problems, by their source: each source clears only its own.
@@ -212,9 +222,21 @@ struct Troubles {
 }
 
 impl Health {
+    /// Creates the health of the component that has this account.
+    pub fn of(account: Account) -> Self {
+        Health { troubles: Arc::default(), account }
+    }
+
+    /// Returns the component's account.
+    pub fn account(&self) -> &Account {
+        &self.account
+    }
+
     /// Clears the problem that the component has reported.
     pub fn ok(&self) {
-        self.lock().own = None;
+        if self.lock().own.take().is_some() {
+            self.account.forget_log_lines();
+        }
     }
 
     /// Reports a problem; `/-/healthy` shows it until [`Health::ok`] is called.
@@ -257,7 +279,10 @@ impl Health {
 
     /// Sets or clears the problem with the arguments that the component was given last.
     pub fn arguments(&self, trouble: Option<String>) {
-        self.lock().arguments = trouble;
+        let is_well = trouble.is_none();
+        if std::mem::replace(&mut self.lock().arguments, trouble).is_some() && is_well {
+            self.account.forget_log_lines();
+        }
     }
 
     /// Reports that the component's task has ended.
@@ -295,6 +320,7 @@ pub struct Registration {
     /// Returns the arguments of a block in human-readable form.
     pub shown: fn(&Block, &Scope) -> Vec<Argument>,
     asked: fn() -> AskedBody,
+    flow: Flow,
     /// Decodes a block and builds the component.
     pub build: Build,
 }
@@ -314,6 +340,7 @@ impl Registration {
             check,
             shown,
             asked,
+            flow: C::FLOW,
             build: build::<C>,
         }
     }
@@ -321,6 +348,11 @@ impl Registration {
     /// Returns the arguments that a block can have.
     pub fn arguments(&self) -> AskedBody {
         (self.asked)()
+    }
+
+    /// See [`Component::FLOW`].
+    pub fn flow(&self) -> Flow {
+        self.flow
     }
 
     /// Returns the component's name.
@@ -361,6 +393,10 @@ pub trait Running: Send + Sync {
     fn collect(&self, page: &mut Page);
     /// See [`Component::relabeled`].
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)>;
+    /// See [`Component::target`].
+    fn target(&self, _key: u64) -> Option<SharedTarget> {
+        None
+    }
     /// See [`Component::watch`].
     fn watch(&self, watcher: Watcher) -> Result<(), Watcher>;
 }
@@ -392,6 +428,10 @@ impl<C: Component> Running for Built<C> {
 
     fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
         self.0.relabeled()
+    }
+
+    fn target(&self, key: u64) -> Option<SharedTarget> {
+        self.0.target(key)
     }
 
     fn watch(&self, watcher: Watcher) -> Result<(), Watcher> {

@@ -6,11 +6,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
+use alloy_system::{Reason, discard};
 
 /// A receiver of batches: the next component, or a component's log.
 ///
 /// # Contract
-/// 1. `Ok` means that the batch is accepted: its data is in a log's file, or was dropped on purpose (and counted).
+/// 1. `Ok` means that the batch is accepted: its data is in a log's file, or was [discarded](crate::discard).
 /// 2. `Err` means that nothing of the batch was taken; the caller still has the batch and may offer
 ///    it again.
 /// 3. Batches of one lane are taken one after the other: the caller waits for the result of a batch
@@ -79,6 +80,12 @@ pub type ProfilesReceiver = Arc<dyn Consumer<ProfileBatch>>;
 
 /// A receiver of OTLP: the value behind `output` and `input`.
 pub type OtelConsumer = Arc<dyn Consumer<OtlpBatch>>;
+
+/// [Discards](crate::discard) items of an OTLP message, and reports them to its sender as a partial success.
+pub fn discard_otlp(batch: &OtlpBatch, reason: &Reason, items: u64, detail: &str) {
+    batch.dropped.note(items, detail);
+    discard(reason, items, detail);
+}
 
 /// The reason why a batch was not taken.
 #[derive(Debug, Clone, thiserror::Error)]

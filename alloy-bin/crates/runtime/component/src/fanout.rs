@@ -4,10 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{Attempt, Branches, ConsumeError, Consumer, Unfinished};
+use alloy_system::{Account, Reason, discard};
 
 /// The longest time that a batch which some receivers have taken waits for one that is closed. A component that is
 /// replaced is back within seconds.
 const CLOSED_PATIENCE: Duration = Duration::from_secs(30);
+
+const NO_RECEIVER: Reason = Reason::unused(
+    "no_receiver",
+    "the component has no receiver for its data",
+    "Name a receiver in `forward_to` or `output`, unless the data is not wanted.",
+);
 
 /// All receivers of one `forward_to`.
 #[derive(Clone)]
@@ -78,16 +85,22 @@ impl<B: Sync + 'static> Fanout<B> {
     /// Passes on a batch for a caller that can itself refuse the batch: all receivers take it, or none. See
     /// [`Branches::hand_on`].
     pub async fn hand_on(&self, batch: &B) -> Result<(), ConsumeError> {
-        match &*self.receivers {
+        let result = match &*self.receivers {
             [only] => only.consume(batch).await,
             all => self.branches.hand_on(|branch| all[branch].consume(batch)).await,
+        };
+        // At the last attempt, a receiver that refuses the batch counts it as lost.
+        if result.is_ok() || Attempt::current() == Attempt::Last {
+            self.count(batch);
         }
+        result
     }
 
     /// Passes on a later part of what the caller has begun with [`Fanout::hand_on`]. This waits for room: after a
     /// refusal, the sender would repeat the first part too.
     pub async fn complete(&self, batch: &B) -> Result<(), ConsumeError> {
-        self.branches.complete(|branch| self.receivers[branch].consume(batch)).await
+        let result = self.branches.complete(|branch| self.receivers[branch].consume(batch)).await;
+        result.inspect(|()| self.count(batch))
     }
 
     /// Offers the batch to each receiver once, for a source that drops what is refused. Returns the first error after
@@ -100,6 +113,16 @@ impl<B: Sync + 'static> Fanout<B> {
     /// `refused` is called for each refusal that makes the source wait.
     pub async fn deliver(&self, batch: &B, refused: impl Fn(&ConsumeError) + Send + Sync) {
         self.branches.deliver(|branch| self.receivers[branch].consume(batch), refused).await;
+        self.count(batch);
+    }
+
+    /// Enters a batch that has left the component in its account.
+    fn count(&self, batch: &B) {
+        match crate::tap::items(batch) {
+            0 => {}
+            items if self.is_empty() => discard(&NO_RECEIVER, items, ""),
+            items => Account::current().sent(items),
+        }
     }
 }
 

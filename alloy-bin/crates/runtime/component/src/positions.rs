@@ -99,7 +99,7 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Saved
             self.entries.retain(|_, entry| entry.needed_s >= old_s);
             let text = serde_json::to_vec(&self.entries).expect("numbers and text are always JSON");
             let (fanout, folder) = (fanout.clone(), self.folder.clone());
-            self.task = Some(tokio::spawn(async move {
+            self.task = Some(alloy_system::spawn(async move {
                 // IMPORTANT: after a power loss, the saved positions must not be ahead of the
                 // receivers' logs.
                 fanout.durable().await;

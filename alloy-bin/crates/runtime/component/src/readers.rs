@@ -177,14 +177,14 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
             stop,
         });
         let shared = (self.sharing == Sharing::Clustered).then(|| self.fanout.clone());
-        self.tasks.spawn(async move {
+        self.tasks.spawn(alloy_system::inherit(async move {
             let position = reading.await;
             if let Some(fanout) = shared {
                 // The next owner sends all lines again that are not delivered by then.
                 fanout.flush().await;
             }
             (key, position)
-        });
+        }));
     }
 
     /// Tells the reader of a source to stop. Returns false if there is none.

@@ -1,6 +1,7 @@
 //! Live debugging: a tap shows watchers everything that is sent to a component's receiver, or that a
 //! component sends.
 
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
@@ -85,6 +86,18 @@ pub(crate) trait Shown {
 
     /// Offers each item of the batch to the watcher.
     fn show(&self, watcher: &Watcher);
+}
+
+/// Returns the number of items in a batch of one of the agent's types, and 0 for any other value.
+pub(crate) fn items(batch: &dyn Any) -> u64 {
+    fn of<B: Shown + 'static>(batch: &dyn Any) -> Option<usize> {
+        batch.downcast_ref::<B>().map(|batch| batch.count().1)
+    }
+    let items = of::<SampleBatch>(batch)
+        .or_else(|| of::<LogBatch>(batch))
+        .or_else(|| of::<OtlpBatch>(batch))
+        .or_else(|| of::<ProfileBatch>(batch));
+    items.unwrap_or(0) as u64
 }
 
 impl Shown for LogBatch {

@@ -9,26 +9,37 @@ use tokio::time::{Instant, timeout_at};
 
 use super::tap::{Shown, Tap};
 use super::{ConsumeError, Consumer, Unfinished};
-use crate::Watcher;
+use crate::{Attempt, Watcher};
 use alloy_config::{Capsule, CapsuleType, ConversionError, FromValue, Shared, Value};
 use alloy_formats::telemetry::{LogBatch, OtlpBatch, ProfileBatch, SampleBatch};
+use alloy_system::{Account, Reason};
 
 /// The longest time that a batch waits for a component that is being replaced. The old component still
 /// has to send its log's last requests, and the new one has to open a file: this takes seconds.
 const CHANGING_PATIENCE: Duration = Duration::from_secs(15);
 
+const NOT_TAKEN: &str = "the component does not take data";
+const REFUSED: Reason = Reason::refused(
+    "not_taken",
+    NOT_TAKEN,
+    "Remove this cause. The senders keep the data, and offer it again.",
+);
+const LOST: Reason =
+    Reason::lost("not_taken", NOT_TAKEN, "Remove this cause. Scrapes and datagrams cannot be offered again.");
+
 /// A receiver on its way from one component to another. The gate outlives the component behind it:
-/// while that component is being replaced, batches wait, and senders do not notice.
+/// while that component is being replaced, batches wait, and senders do not notice. All batches pass a gate, so it
+/// keeps the balance of the component.
 struct Gate<B: 'static> {
     /// `None` while the component is being replaced.
     inside: watch::Sender<Option<Arc<dyn Consumer<B>>>>,
     tap: Tap,
+    account: Account,
 }
 
-#[async_trait]
-impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
-    async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
-        self.tap.pass(batch);
+impl<B: Sync + 'static> Gate<B> {
+    /// Passes a batch to the component, or to its successor.
+    async fn pass(&self, batch: &B) -> Result<(), ConsumeError> {
         let mut inside = self.inside.subscribe();
         let deadline = Instant::now() + CHANGING_PATIENCE;
         loop {
@@ -51,6 +62,15 @@ impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
                 return Err(refusal);
             }
         }
+    }
+}
+
+#[async_trait]
+impl<B: Shown + Sync + 'static> Consumer<B> for Gate<B> {
+    async fn consume(&self, batch: &B) -> Result<(), ConsumeError> {
+        self.tap.pass(batch);
+        let refusal = if Attempt::current() == Attempt::Last { &LOST } else { &REFUSED };
+        self.account.take(batch.count().1 as u64, refusal, std::pin::pin!(self.pass(batch))).await
     }
 
     async fn durable(&self) {
@@ -144,7 +164,8 @@ fn gate<B: Sync>(receiver: Arc<dyn Consumer<B>>) -> Value
 where
     Gate<B>: CapsuleType,
 {
-    Capsule::new(Arc::new(Gate { inside: watch::Sender::new(Some(receiver)), tap: Tap::default() })).into()
+    let inside = watch::Sender::new(Some(receiver));
+    Capsule::new(Arc::new(Gate { inside, tap: Tap::default(), account: Account::current() })).into()
 }
 
 impl Shared for dyn Consumer<LogBatch> {

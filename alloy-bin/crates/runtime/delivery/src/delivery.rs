@@ -14,6 +14,7 @@ use super::client::{Client, Outcome, Rejected};
 use super::endpoint_log::{EndpointLog, now_ms};
 use super::file_order::FileOrder;
 use super::lane::{Lane, Pending};
+use super::ledger::SENT_ELSEWHERE;
 use super::metrics::add;
 use super::options::{Form, Options};
 use super::request::{self, Request};
@@ -168,29 +169,24 @@ impl Delivery {
         self.options.endpoint.backends.as_ref()?.url(lane)
     }
 
-    /// Counts the dropped items, and logs this only from time to time: an endpoint that refuses
-    /// everything does so for hours.
+    /// Drops the items that the endpoint has refused for good.
     pub(super) fn give_up(&self, batch: &[Pending], refused: &Refused) {
         let written = refused.written.min(items(batch));
         let items = items(batch) - written;
         let figures = self.endpoint_log.figures();
-        add(&figures.sent_items, written);
-        figures.rejected(items, refused.reason);
+        self.endpoint_log.sent(written);
+        self.reject(batch, items, refused.reason, &refused.why);
         if written == 0 {
             add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
         }
-        if self.endpoint_log.rejection_said.is_due() {
-            tracing::warn!(
-                endpoint = self.options.endpoint.name,
-                tenant = batch.first().and_then(|pending| pending.piece.tenant.as_deref()),
-                items,
-                reason = refused.reason.name(),
-                why = refused.why,
-                rejected_items = figures.rejected_items.load(Ordering::Relaxed),
-                "dropped data that the endpoint refused for good"
-            );
-        }
         self.all_done(batch);
+    }
+
+    fn reject(&self, batch: &[Pending], items: u64, reason: Rejection, why: &str) {
+        match batch.first().and_then(|pending| pending.piece.tenant.as_deref()) {
+            Some(tenant) => self.endpoint_log.rejected(items, reason, &format!("{why} (tenant {tenant})")),
+            None => self.endpoint_log.rejected(items, reason, why),
+        }
     }
 
     pub(super) fn all_done(&self, batch: &[Pending]) {
@@ -204,8 +200,16 @@ impl Delivery {
         }
     }
 
+    /// Acknowledges a record whose items another member sends.
+    pub(super) fn leave_to_other(&self, position: Option<u64>, piece: &Piece) {
+        self.endpoint_log.ledger.discard(&SENT_ELSEWHERE, piece.items.into(), "");
+        if let Some(position) = position {
+            self.acknowledge(position, piece);
+        }
+    }
+
     /// Acknowledges a whole record.
-    pub(super) fn acknowledge(&self, position: u64, piece: &Piece) {
+    fn acknowledge(&self, position: u64, piece: &Piece) {
         match (&self.files, &piece.origin) {
             (Some(files), Some(origin)) => files.acknowledge(position, origin),
             _ => self.endpoint_log.acknowledge(position),
@@ -229,7 +233,7 @@ impl Delivery {
             // Records without items, such as metadata, have no age.
             let is_fresh = pending.piece.items == 0 || pending.piece.newest_ms >= oldest_ms;
             if !is_fresh {
-                add(&self.endpoint_log.figures().expired_items, pending.piece.items.into());
+                self.endpoint_log.expired(pending.piece.items.into());
                 self.done(pending);
             }
             is_fresh
@@ -276,7 +280,12 @@ impl Delivery {
             }
             let request = match ready.take() {
                 Some((records, request)) if records == batch.len() => request,
-                _ => match request::join(batch, !suspects_newer && self.takes_newer(), figures, form) {
+                _ => match request::join(
+                    batch,
+                    !suspects_newer && self.takes_newer(),
+                    &self.endpoint_log,
+                    form,
+                ) {
                     Ok(request) => request,
                     Err(error) => {
                         let why = format!("records cannot be joined: {error}");
@@ -367,6 +376,7 @@ impl Delivery {
         let failures = tries.failures();
         if failures.is_power_of_two() && (tries.repeat == Repeat::UpToLimit || failures >= QUIET_FAILURES) {
             tracing::warn!(
+                problem = false,
                 endpoint = self.options.endpoint.name,
                 tenant = batch[0].piece.tenant.as_deref(),
                 reason = obstacle.lasting(),
@@ -431,25 +441,18 @@ impl Delivery {
             (None, Some(rejected)) => rejected.count.among(items),
             (None, None) => (0, 0),
         };
-        if let Some(Rejected { reason, why, .. }) = &rejected
-            && self.endpoint_log.rejection_said.is_due()
-        {
-            tracing::warn!(
-                endpoint = self.options.endpoint.name,
-                tenant = batch[0].piece.tenant.as_deref(),
-                items = refused,
-                uncertain_items = uncertain,
-                reason = reason.name(),
-                why,
-                "the endpoint took a part of the data and refused the rest for good"
-            );
-        }
         if refused == items && rejected.is_some() {
             add(&figures.rejected_bytes, bytes(batch, &self.options.batching.form) as u64);
         }
         add(&self.client.uncertain_items, uncertain);
-        figures.rejected(refused, rejected.map_or(Rejection::Other, |rejected| rejected.reason));
-        add(&figures.sent_items, items - refused);
+        match rejected {
+            Some(Rejected { reason, why, .. }) => self.reject(batch, refused, reason, &why),
+            None if refused > 0 => {
+                self.reject(batch, refused, Rejection::Other, "it has written fewer items than it got")
+            }
+            None => {}
+        }
+        self.endpoint_log.sent(items - refused);
         let now_ms = now_ms() as i64;
         for pending in batch.iter().filter(|pending| !pending.is_sent()) {
             figures.newest_sent_ms.fetch_max(pending.piece.newest_ms, Ordering::Relaxed);
@@ -467,6 +470,7 @@ impl Delivery {
     fn refuses_newer(&self, why: &str) {
         if !self.endpoint_log.figures().newer_refused.swap(true, Ordering::Relaxed) {
             tracing::warn!(
+                problem = false,
                 endpoint = self.options.endpoint.name,
                 why,
                 "endpoint does not take the newer protocol; it gets the older one until the agent is restarted"

@@ -1,8 +1,9 @@
 //! The log of one endpoint, as the tasks of the async runtime use it. No task ever waits for the
 //! disk: the thread in `keeper.rs` does. `endpoint_log/accepting.rs` stores records,
-//! and `endpoint_log/records.rs` makes records of pieces, and pieces of records.
+//! `endpoint_log/losses.rs` counts those that do not arrive, and `endpoint_log/records.rs` makes records of pieces, and pieces of records.
 
 mod accepting;
+mod losses;
 mod records;
 mod upgrade;
 
@@ -16,8 +17,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use alloy_wal::{
-    Access, ConsumerId, FileStorage, Gap, Item, Log, MappedStorage, Policy, Position, Read, Start, Storage,
-    Wal, Watermarks,
+    Access, ConsumerId, FileStorage, Item, Log, MappedStorage, Policy, Position, Read, Start, Storage, Wal,
+    Watermarks,
 };
 use anyhow::Context as _;
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -28,10 +29,12 @@ use super::bases::{self, Bases};
 use super::budget;
 use super::copies::Copies;
 use super::keeper::Keeper;
+use super::ledger::Ledger;
 use super::metrics::EndpointMetrics;
 use super::options::WithPoints;
 use super::{LogLimits, LogState, Options};
 use alloy_formats::telemetry::{Page, write_metrics};
+use alloy_system::Account;
 
 /// The name of the consumer that stands for the endpoint.
 pub(super) const CONSUMER: &str = "endpoint";
@@ -52,8 +55,6 @@ const RELEASE_LOOK: Duration = Duration::from_millis(1);
 /// The longest wait for the release of a log that is dropped without `close`. The last sync of a
 /// working disk takes less time.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
-/// The shortest time between two log lines about refused data.
-const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The way in which a log writes and reads its segments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,37 +86,21 @@ pub(super) struct EndpointLog {
     /// Cancelled when the thread has ended: records that are only staged will then never be
     /// written.
     ended: CancellationToken,
-    /// Limits the log lines about data that the log refuses.
-    refusal_said: LogLimiter,
+    pub(super) ledger: Ledger,
+    /// The records before this position are from an earlier run.
+    opened_at: Position,
+    /// True if the reader has passed damaged records whose items are not counted as lost yet.
+    has_damage: AtomicBool,
     /// The time and the reason of the last refusal, until the log takes data again.
     refusal: watch::Sender<Option<(Instant, String)>>,
     /// The position up to which the log was released when it last refused data.
     released_at_refusal: Mutex<Option<Position>>,
-    /// Limits the log lines about data that the endpoint refuses.
-    pub(super) rejection_said: LogLimiter,
     /// Maximum number of bytes in one batch of the log, which has to fit into a segment.
     batch_bytes: usize,
     figures: Arc<EndpointMetrics>,
     /// The log's share of the disk space for all logs. This field comes after the log, so that the
     /// log is dropped before its share is given to the other logs. An adopted log has none of its own.
     _share: Option<budget::Share>,
-}
-
-/// The time of the last log line about a state that can last for hours.
-#[derive(Default)]
-pub(super) struct LogLimiter(Mutex<Option<Instant>>);
-
-impl LogLimiter {
-    /// True if the state should be logged again. The caller then has to log it: the time is
-    /// updated.
-    pub(super) fn is_due(&self) -> bool {
-        let mut said = self.0.lock().expect("no code panics while holding it");
-        let is_due = said.is_none_or(|said| said.elapsed() >= REFUSAL_INTERVAL);
-        if is_due {
-            *said = Some(Instant::now());
-        }
-        is_due
-    }
 }
 
 impl EndpointLog {
@@ -190,11 +175,13 @@ impl EndpointLog {
         let (thread_wal, thread_keeper) = (wal.clone(), keeper.clone());
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
+        let account = Account::current();
         let handle = thread.spawn(move || {
             let _end = end;
-            thread_keeper.keep(&thread_wal);
+            account.enter(|| thread_keeper.keep(&thread_wal));
         })?;
         Ok(EndpointLog {
+            opened_at: wal.watermarks().written,
             wal,
             acknowledged: watch::Sender::default(),
             note: AsyncMutex::default(),
@@ -207,10 +194,10 @@ impl EndpointLog {
             keeper,
             keeper_thread: Mutex::new(Some(handle)),
             ended,
-            refusal_said: LogLimiter::default(),
+            ledger: Ledger::new(name),
+            has_damage: AtomicBool::new(false),
             refusal: watch::Sender::new(None),
             released_at_refusal: Mutex::default(),
-            rejection_said: LogLimiter::default(),
             batch_bytes: limits.batch_bytes(),
             figures: Arc::default(),
             _share: None,
@@ -327,13 +314,6 @@ impl EndpointLog {
     /// Waits until the last note is written. No request may be sent before that: a kill would repeat two.
     pub(super) async fn noted(&self) {
         finished(&mut *self.note.lock().await).await;
-    }
-
-    /// Reports records that cannot be read, and acknowledges them so that they are not read again.
-    pub(super) fn lost(&self, gap: Gap) {
-        let (from, to) = (gap.positions.start, gap.positions.end);
-        tracing::error!(endpoint = self.keeper.endpoint(), from, to, reason = ?gap.reason, "records of the log are gone");
-        self.acknowledge_all(gap.positions);
     }
 
     pub(super) fn acknowledge_all(&self, positions: Range<Position>) {

@@ -7,10 +7,12 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::backlog::Backlog;
 use super::unowned::Unowned;
 use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
+use alloy_system::{Condition, essential};
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -18,6 +20,8 @@ const STOP_PATIENCE: Duration = Duration::from_secs(5);
 const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 /// The interval of the checks whether logs without an endpoint still exist.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval of the checks whether a log has a backlog.
+const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The outboxes of one component. `X` is the component's own data for each endpoint.
 #[derive(Default)]
@@ -177,7 +181,8 @@ impl<X> Group<X> {
         let mut tasks = JoinSet::new();
         for index in 0..self.members.len() {
             let reporter = reporter.clone();
-            tasks.spawn(async move {
+            tasks.spawn(essential(watch_backlog(reporter.outboxes[index].clone())));
+            tasks.spawn(essential(async move {
                 let outbox = &reporter.outboxes[index];
                 let mut endpoint = outbox.sender.standing().subscribe();
                 let mut disk = outbox.endpoint_log.disk_trouble();
@@ -191,15 +196,15 @@ impl<X> Group<X> {
                 } {
                     reporter.say();
                 }
-            });
+            }));
         }
         if !self.unowned.is_empty() {
-            tasks.spawn(async move {
+            tasks.spawn(essential(async move {
                 loop {
                     tokio::time::sleep(LOOK_INTERVAL).await;
                     reporter.say();
                 }
-            });
+            }));
         }
         tasks
     }
@@ -208,9 +213,27 @@ impl<X> Group<X> {
     fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: impl Fn(Outbox) -> F) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for (outbox, _) in &self.members {
-            tasks.spawn(work(outbox.clone()));
+            tasks.spawn(essential(work(outbox.clone())));
         }
         tasks
+    }
+}
+
+/// Lists the backlog of an endpoint as a problem, and reports what the age limit drops from it.
+async fn watch_backlog(outbox: Outbox) {
+    let (mut backlog, condition, mut dropped) = (Backlog::default(), Condition::default(), 0);
+    loop {
+        let (state, ledger) = (outbox.log(), &outbox.endpoint_log.ledger);
+        match backlog.check(&state, outbox.sender.options.batching.deadline, tokio::time::Instant::now()) {
+            Some((fault, detail)) => condition.raise(&fault, format_args!("{}: {detail}", outbox.name())),
+            None => _ = condition.clear(),
+        }
+        // Records that were read before they were dropped are still sent.
+        if state.dropped_records > dropped && ledger.unread(ledger.stored()) > 0 {
+            outbox.endpoint_log.report_dropped(state.dropped_records);
+        }
+        dropped = state.dropped_records;
+        tokio::time::sleep(BACKLOG_INTERVAL).await;
     }
 }
 

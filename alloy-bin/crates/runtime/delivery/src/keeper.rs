@@ -168,6 +168,7 @@ impl Keeper {
         match (self.trouble().is_some(), &now) {
             (false, Some(error)) => {
                 tracing::error!(
+                    problem = false,
                     endpoint = &*self.endpoint,
                     error,
                     "the log cannot be written; new data is refused until it can"

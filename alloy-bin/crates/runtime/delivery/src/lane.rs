@@ -134,7 +134,7 @@ impl Lane {
             let Some(pending) = rest.pop_front() else { break };
             match clear {
                 Clear::Send => cleared.push(pending),
-                Clear::Drop => delivery.done(&pending),
+                Clear::Drop => delivery.leave_to_other(pending.position, &pending.piece),
             }
         }
         self.put_back(rest.into());

@@ -35,6 +35,7 @@
 //! | `options.rs`, `policy.rs` | everything that a component configures |
 //! | `flush_limit.rs` | how long an outbox continues to send after it is told to stop |
 //! | `block.rs` | the `endpoint` and `wal` blocks of the configuration |
+//! | `ledger.rs`, `backlog.rs` | the items of a log in its component's account; a backlog as a problem |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
 //! | `sink.rs` | the shell of the components that deliver data |
@@ -49,6 +50,7 @@
 
 mod answer;
 mod apart;
+mod backlog;
 mod backoff;
 mod bases;
 mod block;
@@ -68,6 +70,7 @@ mod keeper;
 mod known_answers;
 mod lane;
 mod leaving;
+mod ledger;
 mod logs;
 mod metrics;
 mod open_logs;
@@ -293,13 +296,8 @@ impl Outbox {
                 if bytes <= bytes_max {
                     return Some(group);
                 }
-                let endpoint = self.name();
-                tracing::warn!(
-                    endpoint,
-                    bytes,
-                    bytes_max,
-                    "dropped what is larger than half a segment of the log"
-                );
+                let detail = format_args!("{bytes} bytes, of which {bytes_max} are allowed");
+                self.endpoint_log.ledger.turn_away(&ledger::OVERSIZED, items(group), detail);
                 self.figures().rejected(items(group), Rejection::TooLarge);
             }
         })

@@ -197,6 +197,7 @@ fn log_changes(endpoint: &str, before: &[BacklogStatus], after: &[BacklogStatus]
         let (member, records) = (status.name.as_str(), status.records);
         if status.is_gone && !before.is_gone {
             tracing::warn!(
+                problem = false,
                 endpoint,
                 member,
                 records,
@@ -204,6 +205,7 @@ fn log_changes(endpoint: &str, before: &[BacklogStatus], after: &[BacklogStatus]
             );
         } else if before.is_awaited && status.is_overdue {
             tracing::warn!(
+                problem = false,
                 endpoint,
                 member,
                 records,

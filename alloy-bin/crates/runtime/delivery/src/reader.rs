@@ -70,8 +70,12 @@ impl Reader {
                 tokio::time::sleep(HELD_INTERVAL).await;
                 continue;
             }
+            let stored = endpoint_log.ledger.stored();
             let items = endpoint_log.read(next).await;
             if items.is_empty() {
+                if next >= endpoint_log.written_end() && !self.has_deferred && !gate.is_holding() {
+                    endpoint_log.caught_up(stored);
+                }
                 self.wait_for(next).await;
             }
             for item in items {
@@ -109,6 +113,7 @@ impl Reader {
 
     /// Handles a record that is read for the first time.
     async fn handle_new(&mut self, record: Record) {
+        self.log.endpoint_log.found(&record);
         if let Some(files) = &self.log.delivery.files
             && let Some((Piece { origin: Some(origin), .. }, _)) = Piece::decode(&record.payload)
         {

@@ -1,5 +1,7 @@
 //! The reasons why an endpoint refuses data permanently, as far as its answer shows them.
 
+use alloy_system::Reason;
+
 /// The reason for a refusal. It is used for counters and for the decision about the next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rejection {
@@ -57,6 +59,28 @@ impl Rejection {
             Rejection::Partial => "partial_success",
             Rejection::Tenant => "tenant",
         }
+    }
+
+    /// Describes the loss, with its remedy.
+    pub(super) fn loss(self) -> Reason {
+        let remedy = match self {
+            Rejection::OutOfOrder => {
+                "Check the clocks and whether two agents write the same series, or let the endpoint accept late data. \
+                 After a crash, these may be items that the endpoint has already."
+            }
+            Rejection::Duplicate => "Give the sources different labels: two of them write the same series.",
+            Rejection::TooLarge => "Raise the endpoint's limit, or shorten the items.",
+            Rejection::StreamLimit => {
+                "Raise the endpoint's limit of series or streams, or drop labels with many values."
+            }
+            Rejection::TooManyRequests => "Raise the endpoint's rate limit, or set `retry_on_http_429`.",
+            Rejection::Unsupported => "Let the endpoint accept the newer protocol.",
+            Rejection::Tenant => "Allow the tenant at the endpoint, or correct its name.",
+            Rejection::Invalid | Rejection::Other | Rejection::Partial => {
+                "Correct or drop the data that the answer names, or change the endpoint's limits."
+            }
+        };
+        Reason::lost(self.name(), "dropped data that the endpoint refused for good", remedy)
     }
 
     /// Finds the reason for refused content from an answer in lower case. The texts are those of Prometheus' storage,

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use super::endpoint_log::EndpointLog;
 use super::lane::Pending;
-use super::metrics::EndpointMetrics;
 use super::options::{Form, NewerForm};
 use super::{Piece, Rejection};
 use alloy_formats::SpliceError;
@@ -20,7 +20,7 @@ pub(super) struct Request {
 pub(super) fn join(
     batch: &mut [Pending],
     takes_newer: bool,
-    figures: &EndpointMetrics,
+    log: &EndpointLog,
     form: &Form,
 ) -> Result<Request, SpliceError> {
     let mut batch: Vec<&mut Pending> = batch.iter_mut().filter(|pending| !pending.is_sent()).collect();
@@ -30,7 +30,7 @@ pub(super) fn join(
         && let Some(newer) = &form.newer
     {
         for pending in batch.iter_mut().filter(|pending| has_newer(newer, pending)) {
-            make_older(&mut pending.piece, newer, figures);
+            make_older(&mut pending.piece, newer, log);
         }
     }
     let bodies: Vec<Bytes> = batch.iter().map(|pending| pending.piece.body.clone()).collect();
@@ -40,9 +40,15 @@ pub(super) fn join(
 
 /// Converts a piece into the older form. Items that the older form cannot hold are counted as
 /// unsupported.
-fn make_older(piece: &mut Piece, newer: &NewerForm, figures: &EndpointMetrics) {
+fn make_older(piece: &mut Piece, newer: &NewerForm, log: &EndpointLog) {
     // A damaged record stays unchanged: the endpoint will refuse it and name the reason.
     let Some(older) = (newer.older)(&piece.body) else { return };
-    figures.rejected(u64::from(piece.items.saturating_sub(older.items)), Rejection::Unsupported);
+    if piece.items > older.items {
+        log.rejected(
+            (piece.items - older.items).into(),
+            Rejection::Unsupported,
+            "the older protocol cannot hold it",
+        );
+    }
     (piece.body, piece.items) = (older.body, older.items);
 }

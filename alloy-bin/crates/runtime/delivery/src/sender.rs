@@ -114,7 +114,7 @@ impl Sender {
     /// Starts to send.
     pub(super) fn start(self: &Arc<Self>) -> Sending {
         let (mut reading, lanes) = (JoinSet::new(), Arc::default());
-        reading.spawn(Reader::new(self.clone(), Arc::clone(&lanes)).run());
+        reading.spawn(alloy_system::essential(Reader::new(self.clone(), Arc::clone(&lanes)).run()));
         Sending { log: self.clone(), reading, lanes }
     }
 
@@ -130,7 +130,7 @@ impl Sender {
 
     /// Acknowledges a record that another member sends.
     pub(super) fn finish(&self, position: Position, piece: &Piece) {
-        self.delivery.acknowledge(position, piece);
+        self.delivery.leave_to_other(Some(position), piece);
     }
 }
 

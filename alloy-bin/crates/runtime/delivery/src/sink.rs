@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use super::Group;
-use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType};
+use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow};
 use alloy_config::{Decode, Value};
 use alloy_formats::telemetry::Page;
 
@@ -31,6 +31,8 @@ pub trait SinkArguments: Decode + PartialEq + Send + Sync + 'static {
 pub trait Sink: Send + Sync + 'static {
     /// The export to which other components send.
     const EXPORT: ExportType;
+    /// See [`Component::FLOW`].
+    const FLOW: Flow = Flow::Stores;
     /// The data that the sink takes.
     type Batch: Sync + 'static;
     /// The sink's own data for each endpoint.
@@ -66,6 +68,7 @@ where
 {
     const NAME: &'static str = A::NAME;
     const EXPORTS: &'static [ExportType] = &[A::Sink::EXPORT];
+    const FLOW: Flow = A::Sink::FLOW;
     type Arguments = A;
 
     fn build(arguments: A, context: Context) -> anyhow::Result<Self> {

@@ -125,9 +125,12 @@ impl TenantLanes {
             let (log, own, ended) = (self.log.clone(), lane.clone(), self.ended.clone());
             let mut tasks = self.tasks.lock().expect("no code panics while holding it");
             while tasks.try_join_next().is_some() {}
-            tasks.spawn(async move { own.run(&log.delivery, log.flushes.subscribe(), ended).await });
+            tasks.spawn(alloy_system::essential(async move {
+                own.run(&log.delivery, log.flushes.subscribe(), ended).await
+            }));
             lane
         });
+        self.log.endpoint_log.ledger.read(piece.items.into());
         lane.push(Pending { position: Some(position), piece, since: Instant::now(), _room: Some(room) });
     }
 

@@ -14,6 +14,13 @@ use alloy_wal::{CursorsState, Inspection, SegmentEntry, SegmentState};
 use super::endpoint_log::CONSUMER;
 use super::open_logs;
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
+use alloy_system::{Fault, set_fault};
+
+const UNOWNED: Fault = Fault::warning(
+    "Log without an endpoint",
+    "a log has no endpoint: what waits in it is not sent",
+    "Configure the endpoint again, or remove the folder.",
+);
 
 /// A file that marks the folder of a log that was assigned to no endpoint.
 pub(super) const MARK: &str = "unowned";
@@ -160,13 +167,13 @@ impl UnownedLogs {
             if found.unowned.contains_key(path) {
                 continue;
             }
-            let waiting = content(path).waiting();
-            if let Some(waiting) = waiting {
-                let reason = Unowned { path: path.clone(), waiting }.to_string();
-                tracing::warn!(reason, "a log has no endpoint: what waits in it is not sent");
-            }
-            found.unowned.insert(path.clone(), waiting);
+            found.unowned.insert(path.clone(), content(path).waiting());
         }
+        let describe = |(path, waiting): (&PathBuf, &Option<Waiting>)| {
+            Some(Unowned { path: path.clone(), waiting: (*waiting)? }.to_string())
+        };
+        let logs: Vec<String> = found.unowned.iter().filter_map(describe).collect();
+        set_fault(&UNOWNED, (!logs.is_empty()).then(|| logs.join("; ")));
     }
 }
 

@@ -40,6 +40,7 @@ impl Checkup {
             let first = format!("{}: {}", self.sources.location(first.span), first.message);
             let all = self.diagnostics.iter().count();
             tracing::warn!(
+                problem = false,
                 warnings = all,
                 first,
                 "the configuration has warnings; `alloy validate` lists them"

@@ -127,7 +127,12 @@ impl Contents {
             if let Some(fetcher) = Fetcher::of(id, &content.origin, storage)
                 && let Some(every) = fetcher.every()
             {
-                pollers.spawn(poll(fetcher, every, content.texts.clone(), changes.clone()));
+                pollers.spawn(alloy_system::inherit(poll(
+                    fetcher,
+                    every,
+                    content.texts.clone(),
+                    changes.clone(),
+                )));
             }
         }
         pollers

@@ -1,6 +1,7 @@
 //! One component of a running graph. It is created, started, given new arguments, rebuilt and
 //! stopped here, and it stays across reloads.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -12,11 +13,12 @@ use tokio_util::sync::CancellationToken;
 use alloy_config::syntax::ast::Block;
 use alloy_config::syntax::{Diagnostic, Diagnostics};
 use alloy_config::{Argument, Scope, Value};
-use alloy_formats::telemetry::Page;
+use alloy_formats::telemetry::{Page, write_metrics};
 
 use alloy_component::Changes;
 use alloy_component::{Context, Refusal, Registration, Running, SharedTarget, Watcher};
 use alloy_relabel::Rules;
+use alloy_system::{Account, Fate, Flow, Pauses};
 
 /// The maximum time for one component to stop. After it, the component is aborted. A component's
 /// own flush is shorter.
@@ -24,10 +26,6 @@ const STOP_PATIENCE: Duration = Duration::from_secs(20);
 /// The maximum time to wait until others release the objects that a stopped component has given
 /// them.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
-/// The back-off between a failure and the next attempt. It is doubled each time, up to the limit.
-const BACKOFF: std::ops::Range<Duration> = Duration::from_secs(1)..Duration::from_secs(60);
-/// The running time after which earlier failures no longer count.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(300);
 
 /// A component, whether it is running or not.
 pub(super) struct Live {
@@ -43,7 +41,7 @@ struct State {
     given: Given,
     /// True if the component should be running.
     was_started: bool,
-    failures: u32,
+    pauses: Pauses,
     started: Instant,
 }
 
@@ -78,7 +76,7 @@ impl Live {
             task: None,
             given,
             was_started: false,
-            failures: 0,
+            pauses: Pauses::default(),
             started: Instant::now(),
         };
         Ok(Arc::new(Live { context, registration, changes, state: Mutex::new(state) }))
@@ -86,6 +84,10 @@ impl Live {
 
     pub(super) fn id(&self) -> &Arc<str> {
         &self.context.id
+    }
+
+    pub(super) fn account(&self) -> &Account {
+        self.context.health.account()
     }
 
     pub(super) fn given(&self) -> Given {
@@ -97,12 +99,20 @@ impl Live {
         let Some(running) = self.running().filter(|_| self.given().shows_figures) else { return };
         let (path, local_id) = self.id().rsplit_once('/').unwrap_or(("", self.id()));
         let labels = [("component_id", local_id), ("component_path", &format!("/{path}"))];
-        page.labelled(&labels, |page| running.collect(page));
+        page.labelled(&labels, |page| {
+            running.collect(page);
+            collect_balance(self.account(), page);
+        });
     }
 
     /// See [`alloy_component::Component::relabeled`].
     pub(super) fn relabeled(&self) -> Option<(Vec<SharedTarget>, Rules)> {
         self.running()?.relabeled()
+    }
+
+    /// See [`alloy_component::Component::target`].
+    pub(super) fn target(&self, key: u64) -> Option<SharedTarget> {
+        self.running()?.target(key)
     }
 
     /// See [`alloy_component::Component::watch`].
@@ -133,26 +143,26 @@ impl Live {
         let mut state = self.lock();
         let Some(running) = state.running.clone().filter(|_| state.task.is_none()) else { return };
         let stop = CancellationToken::new();
-        let (token, health) = (stop.clone(), self.context.health.clone());
+        let (token, health) = (stop.child_token(), self.context.health.clone());
         let (id, changes) = (self.id().clone(), self.changes.clone());
         // Use a separate task, so that a panic ends only the component and not the agent.
-        let work = tokio::spawn(async move { running.run(token).await });
+        let work = alloy_system::spawn(self.account().scope(run(running, token)));
         let abort = work.abort_handle();
         let stop_signal = stop.clone();
-        let watcher = tokio::spawn(async move {
+        let watcher = alloy_system::spawn(self.account().scope(async move {
             let reason = match work.await {
                 Err(error) if !error.is_cancelled() => format!("has failed: {error}"),
                 _ if stop_signal.is_cancelled() => return,
-                _ => "has ended by itself".to_owned(),
+                ended => ended.unwrap_or("was aborted").to_owned(),
             };
-            tracing::error!(component_id = &*id, reason, "a component works no more");
+            tracing::error!(problem = false, component_id = &*id, reason, "a component works no more");
             health.ended(reason);
             if !stop_signal.is_cancelled() {
                 changes.note(|news| {
                     news.ended.insert(id);
                 });
             }
-        });
+        }));
         state.task = Some(Task { stop, watcher, work: abort });
         state.started = Instant::now();
         state.was_started = true;
@@ -175,7 +185,8 @@ impl Live {
     pub(super) async fn apply(&self, given: Given) -> Result<(), Diagnostics> {
         let refused = match self.running().filter(|_| self.is_up()) {
             Some(running) => {
-                let update = AssertUnwindSafe(|| running.update(&given.block, &given.scope));
+                let update =
+                    AssertUnwindSafe(|| self.account().enter(|| running.update(&given.block, &given.scope)));
                 match catch_unwind(update) {
                     Ok(Ok(())) => {
                         self.lock().given = given;
@@ -257,6 +268,7 @@ impl Live {
 
     async fn build(&self, given: Given) -> Result<(), Diagnostics> {
         let (registration, for_build, context) = (self.registration, given.clone(), self.context.clone());
+        self.account().forget_faults();
         // Building opens files, and the disk may be slow.
         let running = blocking(move || build(registration, &for_build, context)).await?;
         self.context.health.reborn();
@@ -274,15 +286,12 @@ impl Live {
                 // The component has already been rebuilt.
                 return;
             }
-            if state.started.elapsed() > FORGIVEN_AFTER {
-                state.failures = 0;
-            }
-            state.failures += 1;
-            BACKOFF.start.saturating_mul(1 << (state.failures - 1).min(16)).min(BACKOFF.end)
+            let ran = state.started.elapsed();
+            state.pauses.after_failure(ran)
         };
         tracing::info!(component_id = &**self.id(), ?wait, "a component will be restarted");
         let (id, changes) = (self.id().clone(), self.changes.clone());
-        tokio::spawn(async move {
+        alloy_system::spawn(async move {
             tokio::time::sleep(wait).await;
             changes.note(|news| {
                 news.due.insert(id);
@@ -302,13 +311,61 @@ impl Live {
     }
 }
 
+impl Drop for Live {
+    fn drop(&mut self) {
+        self.account().close();
+    }
+}
+
+/// Runs a component until it is stopped or ends, and returns the reason for the latter. A component that has lost an
+/// essential task is stopped in order, so that its successor continues exactly.
+async fn run(running: Arc<dyn Running>, stop: CancellationToken) -> &'static str {
+    let (account, mut work) = (Account::current(), running.run(stop.clone()));
+    tokio::select! {
+        biased;
+        () = account.task_failed() => stop.cancel(),
+        () = &mut work => return "has ended by itself",
+    }
+    // After the timeout, the work is dropped.
+    let _ = tokio::time::timeout(STOP_PATIENCE, work).await;
+    "has lost one of its tasks"
+}
+
+/// Writes the balance of a component, unless it has nothing to do with items.
+fn collect_balance(account: &Account, page: &mut Page) {
+    let (balance, discarded) = (account.balance(), account.discarded());
+    if account.flow() == Flow::Source && balance.received == 0 && discarded.is_empty() {
+        return;
+    }
+    let mut by_fate: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
+    for one in &discarded {
+        by_fate.entry(Fate::name(one.reason.fate)).or_default().insert(one.reason.name, one.items);
+    }
+    write_metrics! { page,
+        /// Items that the component has taken from other components or, as a source, from outside.
+        counter("alloy_component_received_items_total") = balance.received,
+        /// Items made by splitting, converting or copying, or found in a log, less those that were joined.
+        gauge("alloy_component_added_items") = balance.added as f64,
+        /// Items that the component has passed on to other components.
+        counter("alloy_component_sent_items_total") = balance.sent,
+        /// Items that their destination has taken.
+        counter("alloy_component_delivered_items_total") = balance.delivered,
+        /// Items that wait in the component's logs.
+        gauge("alloy_component_waiting_items") = balance.waiting,
+        /// Items that were lost, filtered on purpose, or refused so that their sender still has them.
+        counter("alloy_component_discarded_items_total", fate, reason) = by_fate,
+    }
+}
+
 /// Builds a component. A panic is converted into an error.
 fn build(
     registration: Registration,
     given: &Given,
     context: Context,
 ) -> Result<Arc<dyn Running>, Diagnostics> {
-    let build = AssertUnwindSafe(|| (registration.build)(&given.block, &given.scope, context));
+    let account = context.health.account().clone();
+    let build =
+        AssertUnwindSafe(|| account.enter(|| (registration.build)(&given.block, &given.scope, context)));
     catch_unwind(build).unwrap_or_else(|_| {
         let message = format!("{}: it panicked when it was made", given.block.id());
         Err(Diagnostic::error(given.block.header(), message).into())

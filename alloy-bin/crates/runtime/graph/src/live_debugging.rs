@@ -26,7 +26,7 @@ pub(super) fn watch(live: &Arc<Live>, watcher: Watcher) -> bool {
     if export(&exports, "targets").is_none() && live.relabeled().is_none() {
         return false;
     }
-    tokio::spawn(follow_targets(Arc::downgrade(live), watcher));
+    alloy_system::spawn(follow_targets(Arc::downgrade(live), watcher));
     true
 }
 

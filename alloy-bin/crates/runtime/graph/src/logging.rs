@@ -2,6 +2,7 @@
 
 pub(crate) mod forward;
 mod lines;
+mod listing;
 mod modules;
 mod repeats;
 
@@ -10,7 +11,7 @@ use std::sync::{LazyLock, Mutex};
 
 use anyhow::Context;
 use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Layer as _, SubscriberExt};
 use tracing_subscriber::{Registry, reload};
 
 use self::lines::Lines;
@@ -108,7 +109,8 @@ impl Logs {
         let (levels, change_levels) = reload::Layer::new(filter(logging));
         let lines = Lines::new(logging.format);
         let layer = tracing_subscriber::fmt::layer().event_format(lines.clone()).with_writer(|| Writer);
-        let subscriber = Registry::default().with(layer).with(levels);
+        let listing = listing::Listing.with_filter(LevelFilter::WARN);
+        let subscriber = Registry::default().with(layer.with_filter(levels)).with(listing);
         tracing::subscriber::set_global_default(subscriber).context("the log is started already")?;
         forward::switch(logging.is_forwarded);
         let change = move |logging: &Logging| {

@@ -10,7 +10,7 @@ use alloy_ownership::Ownership;
 
 use super::live::{Given, Live};
 use alloy_component::Changes;
-use alloy_component::{Context, Exports, Health, Registration, Removal};
+use alloy_component::{Account, Context, Exports, Health, Registration, Removal};
 
 /// The services and settings that every component gets from the agent.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl Maker<'_> {
                     storage: self.host.storage.join(&*id),
                     ownership: self.host.ownership.clone(),
                     exports: Exports::new(id.clone(), self.changes.clone()),
-                    health: Health::default(),
+                    health: Health::of(Account::new(id.clone(), registration.flow())),
                     removal: Removal::default(),
                     id,
                 };

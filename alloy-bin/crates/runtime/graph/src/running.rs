@@ -221,7 +221,11 @@ impl Inner {
             Err(error) => {
                 work.failed(error);
                 self.status.failed(error);
-                tracing::error!(error, "the configuration cannot be loaded; the old one goes on");
+                tracing::error!(
+                    problem = false,
+                    error,
+                    "the configuration cannot be loaded; the old one goes on"
+                );
             }
         }
         result
@@ -354,7 +358,12 @@ impl Inner {
                 && let Err(diagnostics) = live.revive().await
             {
                 let error = diagnostics.render(&self.state().sources);
-                tracing::error!(component_id = &**live.id(), error, "a component cannot be restarted");
+                tracing::error!(
+                    problem = false,
+                    component_id = &**live.id(),
+                    error,
+                    "a component cannot be restarted"
+                );
             }
         }
         if let Some(since) = news.since {
@@ -372,7 +381,11 @@ impl Inner {
         let Some(original) = original else { return };
         let parsed = blocking(move || Arc::new(Parsed::new(original))).await;
         if let Err(error) = self.turn_to(parsed, contents).await {
-            tracing::error!(error, "the configuration cannot follow a change; what was goes on");
+            tracing::error!(
+                problem = false,
+                error,
+                "the configuration cannot follow a change; what was goes on"
+            );
             let mut state = self.state();
             if let Some(node) = state.nodes.iter_mut().find(|node| node.id == shape) {
                 node.trouble = Some(error);
@@ -440,6 +453,7 @@ impl Inner {
                 let trouble = result.map_err(|found| found.render(&state.sources)).err();
                 if let Some(error) = &trouble {
                     tracing::error!(
+                        problem = false,
                         component_id = &**live.id(),
                         error,
                         "the new arguments are not taken; the old ones go on"

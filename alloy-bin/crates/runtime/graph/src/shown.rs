@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use alloy_config::{Argument, shown_exports};
+use alloy_component::Account;
+use alloy_config::{Argument, Value, shown_exports};
 
 use super::live::Live;
 use super::node::{Node, Role};
@@ -23,6 +24,23 @@ impl alloy_server::Components for Graph {
             live.context.health.delays().into_iter().map(move |delay| (id.clone(), delay))
         };
         self.lives().iter().flat_map(delays).collect()
+    }
+
+    fn accounts(&self) -> Vec<Account> {
+        self.lives().iter().map(|live| live.account().clone()).collect()
+    }
+
+    fn target(&self, id: &str, key: u64) -> Option<alloy_component::SharedTarget> {
+        self.lives().into_iter().find(|live| **live.id() == *id)?.target(key)
+    }
+
+    fn dropped_targets(&self) -> Vec<(String, usize)> {
+        let dropped = |live: &Arc<Live>| {
+            let Value::Object(exports) = live.context.exports.value() else { return None };
+            let Value::Array(kept) = exports.get("output")? else { return None };
+            Some((live.id().to_string(), live.relabeled()?.0.len().saturating_sub(kept.len())))
+        };
+        self.lives().iter().filter_map(dropped).filter(|(_, count)| *count > 0).collect()
     }
 
     fn refused_configuration(&self) -> Option<String> {

@@ -53,7 +53,7 @@ pub async fn call(
     let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(TokioIo::new(stream)).await?;
     // The set ends the task of the connection when it is dropped.
     let mut tasks = JoinSet::new();
-    tasks.spawn(connection);
+    tasks.spawn(alloy_system::inherit(connection));
     let response = sender.send_request(request.map(Full::new)).await.context("no answer")?;
     ensure!(response.status().is_success(), "the server answers with the HTTP status {}", response.status());
     Reply::read(response, bytes_max).await

@@ -8,6 +8,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, RwLock};
 
+use alloy_system::Account;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use http_body_util::Full;
@@ -72,12 +73,17 @@ pub struct InMemoryPage {
 
 /// Registers a page with this path at [`IN_MEMORY_ADDRESS`].
 pub fn serve_in_memory(path: &str, page: PageSource) -> InMemoryPage {
-    register(path, Source::Page(page))
+    let account = Account::current();
+    register(path, Source::Page(Arc::new(move || account.enter(|| page()))))
 }
 
 /// Registers a page that depends on the parameters of the request.
 pub fn make_in_memory(path: &str, maker: PageMaker) -> InMemoryPage {
-    register(path, Source::Maker(maker))
+    let account = Account::current();
+    register(
+        path,
+        Source::Maker(Arc::new(move |request| Box::pin(account.scope(account.enter(|| maker(request)))))),
+    )
 }
 
 fn register(path: &str, page: Source) -> InMemoryPage {
@@ -127,7 +133,7 @@ pub(super) fn is_in_memory(uri: &Uri) -> bool {
 /// other end until this end is closed.
 pub(super) fn connect() -> io::Result<TokioIo<UnixStream>> {
     let (near, far) = UnixStream::pair()?;
-    tokio::spawn(async move {
+    alloy_system::spawn(async move {
         // The client handles connection errors.
         let _ = hyper::server::conn::http1::Builder::new()
             .serve_connection(TokioIo::new(far), service_fn(answer))

@@ -122,7 +122,7 @@ impl Sockets {
         };
         let response = response.context("the connection was closed before the answer")??;
         let (sockets, server) = (self.clone(), server.clone());
-        tokio::spawn(async move {
+        alloy_system::spawn(async move {
             let is_free = poll_fn(|turn| match connection.poll_without_shutdown(turn) {
                 Poll::Ready(_) => Poll::Ready(false),
                 Poll::Pending => sender.poll_ready(turn).map(|ready| ready.is_ok()),
@@ -160,7 +160,7 @@ impl Sockets {
         let mut waiting = self.lock();
         waiting.sockets.entry(server).or_insert_with(|| Vec::with_capacity(1)).push(socket);
         if !std::mem::replace(&mut waiting.is_looked_after, true) {
-            tokio::spawn(close_unused(Arc::downgrade(&self.0)));
+            alloy_system::spawn(close_unused(Arc::downgrade(&self.0)));
         }
     }
 

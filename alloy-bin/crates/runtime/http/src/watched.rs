@@ -4,8 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use alloy_system::{Condition, Fault};
 use anyhow::{Context, ensure};
 use tokio::sync::Mutex;
+
+const UNUSABLE: Fault = Fault::warning(
+    "Credentials unusable",
+    "cannot use what stands in files now, keeping what stood there before",
+    "Correct the password, token or certificate file before the old content expires.",
+);
 
 /// The shortest interval between two checks of the files. A rotated password or certificate is in
 /// use after one second.
@@ -24,13 +31,16 @@ struct State<T> {
     /// The hash of the content from which `made` was built.
     hash: u64,
     made: Option<Arc<T>>,
-    failing: bool,
+    failing: Condition,
 }
 
 impl<T> Watched<T> {
     /// Creates the value's container. No file is read before the first use.
     pub(super) fn new(files: Vec<PathBuf>) -> Self {
-        Watched { files, state: Mutex::new(State { looked: None, hash: 0, made: None, failing: false }) }
+        Watched {
+            files,
+            state: Mutex::new(State { looked: None, hash: 0, made: None, failing: Condition::default() }),
+        }
     }
 
     /// Returns the value for the current content of the files. While the files are unreadable or
@@ -49,7 +59,8 @@ impl<T> Watched<T> {
             Ok(contents) => {
                 let hash = hash(&contents);
                 if let Some(made) = state.made.clone().filter(|_| hash == state.hash) {
-                    (state.looked, state.failing) = (Some(Instant::now()), false);
+                    state.looked = Some(Instant::now());
+                    state.failing.clear();
                     return Ok(made);
                 }
                 make(&contents).map(|made| (hash, Arc::new(made)))
@@ -59,18 +70,13 @@ impl<T> Watched<T> {
         state.looked = Some(Instant::now());
         match (tried, &state.made) {
             (Ok((hash, made)), _) => {
-                (state.hash, state.failing, state.made) = (hash, false, Some(made.clone()));
+                (state.hash, state.made) = (hash, Some(made.clone()));
+                state.failing.clear();
                 Ok(made)
             }
             (Err(error), Some(last)) => {
-                let last = last.clone();
-                if !std::mem::replace(&mut state.failing, true) {
-                    tracing::warn!(
-                        error = format!("{error:#}"),
-                        "cannot use what stands in files now, keeping what stood there before"
-                    );
-                }
-                Ok(last)
+                state.failing.raise(&UNUSABLE, error);
+                Ok(last.clone())
             }
             (Err(error), None) => Err(error),
         }

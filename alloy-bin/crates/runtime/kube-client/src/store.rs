@@ -65,14 +65,14 @@ impl<T: Object> Store<T> {
         // The watcher keeps the API alive, but only until the store is dropped, which stops this
         // task.
         let mut watcher = Watcher::<T>::new(api.clone(), selection, None);
-        tokio::spawn(async move {
+        alloy_component::spawn(alloy_component::essential(async move {
             loop {
                 tokio::select! {
                     () = stopped.cancelled() => return,
                     change = watcher.next() => kept.handle(change),
                 }
             }
-        });
+        }));
         Store { inner, _watch: stop.drop_guard() }
     }
 
@@ -138,7 +138,12 @@ impl<T: Object> Inner<T> {
             Change::Reached(_) => None,
             Change::Trouble(error) => {
                 if contents.trouble.is_none() {
-                    tracing::warn!(kind = T::PLURAL, error, "cannot watch the Kubernetes API, trying again");
+                    tracing::warn!(
+                        problem = false,
+                        kind = T::PLURAL,
+                        error,
+                        "cannot watch the Kubernetes API, trying again"
+                    );
                 }
                 Some(error)
             }

@@ -206,7 +206,7 @@ impl Destination {
     /// again.
     pub fn withdraw_later(&self) {
         let destination = self.clone();
-        tokio::spawn(async move {
+        alloy_system::spawn(async move {
             tokio::time::sleep(SUCCESSOR_PATIENCE).await;
             if destination.core.openings.load(Ordering::Relaxed) == destination.opening {
                 destination.set_backlog(Backlog::default());

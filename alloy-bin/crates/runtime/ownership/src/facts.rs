@@ -127,13 +127,13 @@ impl Ownership {
         let mut asking = JoinSet::new();
         for ((who, component), keys) in by_member {
             let ownership = self.clone();
-            asking.spawn(async move {
+            asking.spawn(alloy_system::inherit(async move {
                 let facts = match who == ownership.me() {
                     true => ownership.facts(&component, &keys),
                     false => ownership.ask(&who, &component, keys).await,
                 };
                 (component, facts)
-            });
+            }));
         }
         let mut facts: HashMap<(String, String), Fact> = HashMap::new();
         while let Some(found) = asking.join_next().await {

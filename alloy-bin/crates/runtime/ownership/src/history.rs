@@ -28,6 +28,13 @@ pub struct Change {
 impl Change {
     /// The text of `what` for a member that does not answer any more.
     pub const MEMBER_DOWN: &'static str = "a member is down";
+    pub(super) const MEMBER_LEFT: &'static str = "a member has left";
+    pub(super) const JOIN_FAILED: &'static str = "cannot join; trying again";
+
+    /// Returns the time since the change.
+    pub(super) fn age(&self) -> Option<std::time::Duration> {
+        jiff::Timestamp::now().duration_since(self.time.parse().ok()?).try_into().ok()
+    }
 }
 
 /// The newest changes and their total number.
@@ -62,9 +69,18 @@ impl History {
     pub(super) fn note(&self, event: &ClusterEvent) {
         let change = change(event);
         let Change { level, what, member, detail, .. } = &change;
+        // The list of problems has the other warnings as long as their state lasts.
+        let is_single_event = matches!(
+            event,
+            ClusterEvent::Rejoined
+                | ClusterEvent::Isolated { .. }
+                | ClusterEvent::ViewsDiffer { .. }
+                | ClusterEvent::TooSmall { .. }
+        );
         match *level {
-            "error" => tracing::error!(member, detail, "{what}"),
-            "warn" => tracing::warn!(member, detail, "{what}"),
+            "warn" if is_single_event => tracing::warn!(member, detail, "{what}"),
+            "error" => tracing::error!(problem = false, member, detail, "{what}"),
+            "warn" => tracing::warn!(problem = false, member, detail, "{what}"),
             _ => tracing::info!(member, detail, "{what}"),
         }
         let mut changes = self.lock();
@@ -115,7 +131,7 @@ fn change(event: &ClusterEvent) -> Change {
         ClusterEvent::MemberPhase { name, phase } => {
             new_change("info", "a member's phase has changed", name, phase.as_str().to_owned())
         }
-        ClusterEvent::MemberLeft(node) => new_change("info", "a member has left", &node.name, String::new()),
+        ClusterEvent::MemberLeft(node) => new_change("info", Change::MEMBER_LEFT, &node.name, String::new()),
         ClusterEvent::MemberDown(node) => {
             new_change("warn", Change::MEMBER_DOWN, &node.name, node.address.to_string())
         }
@@ -145,7 +161,7 @@ fn change(event: &ClusterEvent) -> Change {
             )
         }
         ClusterEvent::JoinFailed { address, reason } => {
-            of_this("warn", "cannot join; trying again", format!("{address}: {reason}"))
+            of_this("warn", Change::JOIN_FAILED, format!("{address}: {reason}"))
         }
         ClusterEvent::Isolated { others, patience } => of_this(
             "warn",

@@ -20,6 +20,13 @@ use alloy_cluster::{Cluster, KeyRing};
 use anyhow::{Context, bail};
 
 use alloy_config::decode_text;
+use alloy_system::{Condition, Fault};
+
+const UNUSABLE: Fault = Fault::warning(
+    "Cluster keys unusable",
+    "the cluster's keys stay as they were",
+    "Correct the file of --cluster.keys-file. With this file, the agent would not start again.",
+);
 
 /// The interval at which the file is checked for changes. The file is short, and a new key is not urgent.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,7 +61,7 @@ impl Keys {
         let Keys { path: Some(path), mut text, look_interval } = self else {
             return std::future::pending().await;
         };
-        let mut is_logged = false;
+        let unusable = Condition::default();
         loop {
             tokio::time::sleep(look_interval).await;
             let found = tokio::task::spawn_blocking({
@@ -62,21 +69,21 @@ impl Keys {
                 move || read(&path)
             });
             let now = match found.await {
-                Ok(Ok(now)) if now == text => continue,
+                Ok(Ok(now)) if now == text => {
+                    unusable.clear();
+                    continue;
+                }
                 Ok(found) => found,
                 Err(_ended) => return,
             };
             match now.and_then(|now| Ok((parse(&now)?.context("it has no key")?, now))) {
                 Ok((ring, now)) => {
                     cluster.set_keys(Some(ring)).await;
-                    (text, is_logged) = (now, false);
+                    text = now;
+                    unusable.clear();
                     tracing::info!(file = %path.display(), "the cluster's keys have changed");
                 }
-                Err(error) if !is_logged => {
-                    is_logged = true;
-                    tracing::warn!(file = %path.display(), error = format!("{error:#}"), "the cluster's keys stay as they were");
-                }
-                Err(_logged) => {}
+                Err(error) => unusable.raise(&UNUSABLE, format_args!("{}: {error:#}", path.display())),
             }
         }
     }

@@ -31,9 +31,9 @@ impl Ownership {
     /// of records that stay on the volume.
     pub fn finish_logs(&self, work: impl Future<Output = u64> + Send + 'static) {
         let ownership = self.clone();
-        self.leaving().tasks.spawn(async move {
+        self.leaving().tasks.spawn(alloy_system::inherit(async move {
             ownership.leaving().undelivered_records.fetch_add(work.await, Ordering::Relaxed);
-        });
+        }));
     }
 
     /// Waits for all work of [`Ownership::finish_logs`]. Returns the number of records that stay on the volume.

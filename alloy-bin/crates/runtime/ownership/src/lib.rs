@@ -17,6 +17,7 @@
 //! | `relay.rs` | passes data to the members that own it |
 //! | `backlogs.rs` | `Destination`: the undelivered data that other members have for the same endpoint |
 //! | `leaving.rs` | the deadline of a member that leaves, and the data that it leaves behind |
+//! | `diagnosis.rs` | the reports of all members about their problems, and this member's standing in the cluster |
 //! | `flags.rs` | the cluster's command-line flags |
 //! | `cluster.rs` | the start of the cluster membership from the flags |
 //! | `keys.rs` | the keys that encrypt messages between members, from a file that may change |
@@ -29,6 +30,7 @@
 mod backlogs;
 mod capability;
 mod cluster;
+mod diagnosis;
 mod facts;
 mod flags;
 mod history;
@@ -52,6 +54,7 @@ pub use alloy_cluster::{Backlog, BacklogStatus};
 pub use backlogs::{BACKLOG_WAIT, Destination};
 pub use capability::{KeyFault, KeyFaultKind};
 pub use cluster::{Joined, Links, start};
+pub use diagnosis::{Standing, TargetCounts};
 pub use facts::{Fact, KeyFacts};
 pub use flags::{ClusterFlags, Profile};
 pub use history::Change;

@@ -151,7 +151,7 @@ impl Ownership {
                 targets,
                 turns,
                 own: Some(own_sender),
-                task: tokio::spawn(task.run(own, stop.clone())),
+                task: alloy_system::spawn(alloy_system::essential(task.run(own, stop.clone()))),
                 stop: stop.drop_guard(),
             }
         });

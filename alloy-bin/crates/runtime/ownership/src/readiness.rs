@@ -35,7 +35,12 @@ impl Ownership {
             }
             if waited >= TELL_AFTER && !std::mem::replace(&mut is_logged, true) {
                 let components = self.awaited_discovery().join(", ");
-                tracing::warn!(components, ?patience, "the member is not ready until discovery has answered");
+                tracing::warn!(
+                    problem = false,
+                    components,
+                    ?patience,
+                    "the member is not ready until discovery has answered"
+                );
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

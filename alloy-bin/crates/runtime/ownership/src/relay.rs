@@ -95,6 +95,7 @@ pub enum Undelivered {
 pub(super) struct Core {
     channel: String,
     recipient: Weak<dyn Recipient>,
+    account: alloy_system::Account,
     next: AtomicU64,
     waiting: Mutex<HashMap<u64, mpsc::Sender<Answer>>>,
     clock: Clock,
@@ -152,6 +153,7 @@ impl Ownership {
         let core = Arc::new(Core {
             channel: format!("{component}{RELAY}"),
             recipient,
+            account: alloy_system::Account::current(),
             // A restarted member must not use the IDs that it has used before.
             next: AtomicU64::new(random()),
             waiting: Mutex::default(),
@@ -223,7 +225,8 @@ impl Ownership {
         let bytes = content.len();
         let has_room = core.working_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= WORKING_BYTES_MAX;
         let ownership = self.clone();
-        tokio::spawn(async move {
+        let account = core.account.clone();
+        alloy_system::spawn(account.scope(async move {
             let result = match has_room {
                 true => recipient.receive_and_reply(content).await,
                 false => Err("too many requests of other members are under way".to_owned()),
@@ -238,7 +241,7 @@ impl Ownership {
                 *known = Some(answer.clone());
             }
             ownership.answer(&to, &channel, answer);
-        });
+        }));
     }
 
     fn answer(&self, to: &NodeName, channel: &str, answer: Bytes) {

@@ -15,6 +15,7 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::backlogs::{BACKLOGS, Destinations};
+use super::diagnosis::{Diagnosis, PROBLEMS};
 use super::facts::{FACTS, Questions};
 use super::history::History;
 use super::intents::IntentStats;
@@ -63,6 +64,7 @@ struct Inner {
     is_leaving: AtomicBool,
     history: History,
     questions: Questions,
+    diagnosis: Diagnosis,
     destinations: Destinations,
     leaving: Leaving,
     relays: Mutex<Relays>,
@@ -115,6 +117,7 @@ impl Ownership {
             is_leaving: AtomicBool::new(false),
             history: History::default(),
             questions: Questions::default(),
+            diagnosis: Diagnosis::default(),
             destinations: Destinations::default(),
             leaving: Leaving::default(),
             relays: Mutex::default(),
@@ -307,6 +310,10 @@ impl Ownership {
         &self.inner.questions
     }
 
+    pub(super) fn diagnosis(&self) -> &Diagnosis {
+        &self.inner.diagnosis
+    }
+
     pub(super) fn destinations(&self) -> &Destinations {
         &self.inner.destinations
     }
@@ -374,6 +381,8 @@ impl Ownership {
             self.deliver_lookup(component, message);
         } else if let Some(component) = message.channel.strip_suffix(FACTS) {
             self.deliver_facts(component, message);
+        } else if message.channel == PROBLEMS {
+            self.deliver_problems(message);
         } else if message.channel.ends_with(BACKLOGS) {
             self.deliver_backlogs(message);
         } else if let Some(component) = message.channel.strip_suffix(RELAY) {

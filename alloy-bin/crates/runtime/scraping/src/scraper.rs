@@ -146,12 +146,12 @@ impl Scraper {
                 // After a stall the targets have moved already, or stay here. A flush would only delay them.
                 let keeper = self.shard.keeper();
                 let is_planned = stopped.iter().any(|(key, _)| keeper.may_act(*key));
-                flushing.spawn(async move {
+                flushing.spawn(alloy_component::inherit(async move {
                     if is_planned {
                         receivers.flush().await;
                     }
                     stopped
-                });
+                }));
             }
             tokio::select! {
                 () = stop.cancelled() => break,
@@ -171,7 +171,7 @@ impl Scraper {
                         Turn::Stop { key } => match targets.remove(&key) {
                             Some(life) => {
                                 life.stop.cancel();
-                                stopping.spawn(async move { (key, ended(life.task.await)) });
+                                stopping.spawn(alloy_component::inherit(async move { (key, ended(life.task.await)) }));
                             }
                             None => self.shard.stopped(key, None),
                         },
@@ -268,7 +268,16 @@ impl Scraper {
         };
         let life = crate::live_with(spec.clone(), way.settings.clone(), shared, before, taken, stop.clone());
         let falls_back = plan.fallback.is_some();
-        targets.insert(key, RunningTarget { task: tokio::spawn(life), stop, spec, way, falls_back });
+        targets.insert(
+            key,
+            RunningTarget {
+                task: alloy_component::spawn(alloy_component::essential(life)),
+                stop,
+                spec,
+                way,
+                falls_back,
+            },
+        );
     }
 
     /// Applies new arguments to the running targets: those whose page, pace or receivers have

@@ -18,10 +18,26 @@ use super::shared_target::{Discard, SharedTarget};
 use super::slots::Slots;
 use super::spec::Spec;
 use super::staleness::{Changes, LastPage, Staleness};
-use alloy_component::{ConsumeError, Fanout};
+use alloy_component::{ConsumeError, Fanout, Fault, Reason, discard, report};
 use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
 use alloy_ownership::Keeper;
+
+const AHEAD: Reason = Reason::lost(
+    "timestamp_ahead",
+    "samples are left out: their timestamps are more than ten minutes ahead",
+    "Correct the target's clock, or set `honor_timestamps = false`.",
+);
+const MISSED: Fault = Fault::warning(
+    "Scrapes missed",
+    "scrapes were missed",
+    "Check whether an agent was down, scrapes take too long, or the machine is overloaded.",
+);
+const REPEATED: Reason = Reason::lost(
+    "series_repeated",
+    "samples are left out: their series stand on the page more than once, and the first counts",
+    "Correct the exporter, or the rule that removes the label in which the series differ.",
+);
 
 /// The longest time that a running scrape continues when its target has to stop. If the scrape is
 /// cut off, the next owner repeats it, so this time is short compared to the deadline of the
@@ -179,6 +195,9 @@ pub(crate) fn live_with(
                 continue;
             }
             life.figures.missed.fetch_add(missed as u64, Ordering::Relaxed);
+            if missed > 0 {
+                report(&MISSED, format_args!("{missed} of {}", life.spec.name));
+            }
             life.figures.caught_up.fetch_add(u64::from(is_late), Ordering::Relaxed);
             // The future is allocated on the heap while the scrape runs: the state of a request has
             // several KiB, and most targets wait most of the time.
@@ -262,9 +281,6 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
-    /// True if the agent's log already has a line about left-out samples of this target: samples in
-    /// the future, and repeated samples.
-    logged_left_out: [bool; 2],
 }
 
 impl TargetScraper {
@@ -276,7 +292,6 @@ impl TargetScraper {
         figures: Arc<ScrapeMetrics>,
     ) -> Self {
         let (staleness, known_series, read_before) = (Staleness::default(), KnownSeries::default(), None);
-        let (failing, logged_left_out) = (false, [false; 2]);
         TargetScraper {
             spec,
             settings,
@@ -287,8 +302,7 @@ impl TargetScraper {
             known_series,
             read_before,
             shared: None,
-            failing,
-            logged_left_out,
+            failing: false,
         }
     }
 
@@ -513,7 +527,7 @@ impl TargetScraper {
                 self.figures.failures.fetch_add(1, Ordering::Relaxed);
                 self.figures.refused(error);
                 if !self.failing {
-                    tracing::warn!(target = %self.spec.name, error = format!("{error:#}"), "a target cannot be scraped");
+                    tracing::warn!(problem = false, target = %self.spec.name, error = format!("{error:#}"), "a target cannot be scraped");
                 }
             }
             None => {
@@ -526,24 +540,15 @@ impl TargetScraper {
         self.failing = error.is_some();
     }
 
-    /// Counts samples that were left out, and logs this only once in a target's run.
+    /// Discards the samples that were left out.
     fn note_left_out(&mut self, counts: Counts) {
         let Counts { ahead, repeated, .. } = counts;
         self.figures.ahead.fetch_add(ahead as u64, Ordering::Relaxed);
         self.figures.repeated.fetch_add(repeated as u64, Ordering::Relaxed);
-        if ahead > 0 && !std::mem::replace(&mut self.logged_left_out[0], true) {
-            tracing::warn!(
-                target = %self.spec.name,
-                samples = ahead,
-                "samples are left out: their timestamps are more than ten minutes ahead"
-            );
-        }
-        if repeated > 0 && !std::mem::replace(&mut self.logged_left_out[1], true) {
-            tracing::warn!(
-                target = %self.spec.name,
-                samples = repeated,
-                "samples are left out: their series stand on the page more than once, and the first counts"
-            );
+        for (reason, samples) in [(&AHEAD, ahead), (&REPEATED, repeated)] {
+            if samples > 0 {
+                discard(reason, samples as u64, &self.spec.name);
+            }
         }
     }
 }

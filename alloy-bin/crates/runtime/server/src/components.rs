@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::routes::State;
-use alloy_component::{SharedTarget, Watcher};
+use alloy_component::{Account, SharedTarget, Watcher};
 use alloy_relabel::Rules;
 
 /// Access to the running components.
@@ -22,6 +22,21 @@ pub trait Components: Send + Sync {
 
     /// Returns the ids of the components whose data is delayed, each with the reason.
     fn delayed(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// Returns the accounts of all components.
+    fn accounts(&self) -> Vec<Account> {
+        Vec::new()
+    }
+
+    /// Returns the target with this key as a component was given it.
+    fn target(&self, _id: &str, _key: u64) -> Option<SharedTarget> {
+        None
+    }
+
+    /// Returns the ids of the components whose rules drop targets, each with the number of these.
+    fn dropped_targets(&self) -> Vec<(String, usize)> {
         Vec::new()
     }
 

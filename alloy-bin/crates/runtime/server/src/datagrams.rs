@@ -2,9 +2,22 @@
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use alloy_system::{Reason, discard};
 
 /// The wanted size of the buffer. The kernel allows up to `net.core.rmem_max`.
 const BUFFER_BYTES: usize = 4 << 20;
+/// The interval at which the kernel's counter is read.
+const WATCH_INTERVAL: Duration = Duration::from_secs(10);
+
+const OVERRUN: Reason = Reason::lost(
+    "udp_buffer_full",
+    "the kernel has dropped datagrams, because they were not read fast enough",
+    "Send over TCP, or raise `net.core.rmem_max`.",
+);
 
 /// Gives a port a large buffer, as far as the kernel allows it.
 pub fn enlarge_buffer(socket: impl AsFd) {
@@ -16,6 +29,18 @@ pub fn enlarge_buffer(socket: impl AsFd) {
 pub fn dropped(address: SocketAddr) -> u64 {
     let table = if address.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
     dropped_in(&std::fs::read_to_string(table).unwrap_or_default(), address.port())
+}
+
+/// [Discards](discard) the datagrams that the kernel drops at a new port, until `stop` is cancelled.
+pub async fn watch(address: Option<SocketAddr>, stop: CancellationToken) {
+    let (Some(address), mut counted) = (address, 0) else { return };
+    while stop.run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL)).await.is_some() {
+        let now = dropped(address);
+        if now > counted {
+            discard(&OVERRUN, now - counted, address);
+            counted = now;
+        }
+    }
 }
 
 fn dropped_in(table: &str, port: u16) -> u64 {

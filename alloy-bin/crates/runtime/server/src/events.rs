@@ -36,7 +36,7 @@ pub(super) async fn events(Extract(state): Extract<Arc<State>>) -> Response {
         return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     };
     let (send, lines) = mpsc::channel(1);
-    tokio::spawn(async move {
+    alloy_system::spawn(async move {
         let _permit = permit;
         let mut before = None;
         let mut quiet = 0;

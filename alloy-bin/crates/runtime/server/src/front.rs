@@ -14,6 +14,13 @@ use subtle::ConstantTimeEq;
 
 use super::settings::{AuthBlock, HttpBlock};
 use super::tls::Tls;
+use alloy_system::{Account, Fault, report};
+
+const WRONG_PASSWORD: Fault = Fault::notice(
+    "Credentials refused",
+    "a client of the agent's own port has sent wrong credentials",
+    "Correct the client's user name and password, if it is one of yours.",
+);
 
 /// The current protection of the running server.
 pub struct Front {
@@ -82,6 +89,17 @@ pub(super) async fn authenticate(State(front): State<Arc<Front>>, request: Reque
     });
     if allowed {
         return next.run(request).await;
+    }
+    let (method, path) = (request.method(), request.uri().path());
+    let has_credentials = request.headers().contains_key(header::AUTHORIZATION);
+    if Account::current().id().is_empty() {
+        // Browsers begin without credentials.
+        if has_credentials {
+            report(&WRONG_PASSWORD, format_args!("{method} {path}"));
+        }
+    } else if !method.is_safe() {
+        let fault = if has_credentials { "wrong" } else { "no" };
+        super::count_refusal(StatusCode::UNAUTHORIZED, format_args!("{method} {path}: {fault} credentials"));
     }
     let challenge = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"alloy\""));
     (StatusCode::UNAUTHORIZED, [challenge], "This path needs a user name and a password.\n").into_response()

@@ -5,13 +5,49 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use axum::extract::Request;
 use axum::http::{StatusCode, header};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
+use alloy_system::{Reason, discard};
 
 /// The number of seconds after which a refused sender should try again.
 const RETRY_AFTER: &str = "2";
+
+const BAD_REQUEST: Reason = Reason::refused(
+    "bad_request",
+    "a sender's request was refused for good",
+    "Correct the sender's URL, credentials or data, or raise the limit. Most senders drop the data.",
+);
+const BUSY: Reason = Reason::refused(
+    "try_later",
+    "a sender was asked to repeat its request",
+    "Remove this cause before the sender gives up.",
+);
+
+/// [Discards](discard) a request that is answered with an error. All receivers count their refusals here.
+pub fn count_refusal(status: StatusCode, detail: impl std::fmt::Display) {
+    let may_pass = status.is_server_error()
+        || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);
+    discard(if may_pass { &BUSY } else { &BAD_REQUEST }, 0, format_args!("{status}: {detail}"));
+}
+
+/// The reason of a refusal, as an extension of its response.
+#[derive(Clone)]
+struct Why(String);
+
+/// Counts the requests with data that a component's port refuses, whichever route or check does so.
+pub(super) async fn count_refusals(request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let response = next.run(request).await;
+    if !method.is_safe() && response.status().as_u16() >= 400 {
+        let why = response.extensions().get().map(|Why(why)| format!(": {why}")).unwrap_or_default();
+        count_refusal(response.status(), format_args!("{method} {}{why}", uri.path()));
+    }
+    response
+}
 
 /// The reason why a request was refused.
 #[derive(Debug)]
@@ -50,7 +86,8 @@ impl Refusal {
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         tracing::debug!(status = self.status.as_u16(), reason = self.reason, "a request was refused");
-        let mut response = (self.status, self.reason + "\n").into_response();
+        let mut response = (self.status, format!("{}\n", self.reason)).into_response();
+        response.extensions_mut().insert(Why(self.reason));
         if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
             let after = header::HeaderValue::from_static(RETRY_AFTER);
             response.headers_mut().insert(header::RETRY_AFTER, after);

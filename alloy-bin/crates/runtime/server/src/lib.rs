@@ -14,7 +14,7 @@
 //! | `prefix.rs` | moves the pages below `--server.http.ui-path-prefix` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
-//! | `problems.rs` | `/api/v0/problems`: what is wrong now |
+//! | `problems.rs` | `/api/v0/problems`, `/api/v0/cluster/problems`: what is wrong now |
 //! | `targets.rs` | the scrape targets of the cluster with their states |
 //! | `process.rs` | `process_*`: metrics of the agent's process |
 //! | `events.rs` | `/api/v0/events`: tells clients when there is something new |
@@ -48,6 +48,7 @@ mod settings;
 pub mod sockets;
 mod support;
 mod tail;
+#[cfg(feature = "ui")]
 mod targets;
 mod tls;
 #[cfg(feature = "ui")]
@@ -58,10 +59,11 @@ pub use body::{BodyError, RequestLimits, Reservation, Room};
 pub use components::{Component, Components, Details};
 pub use cors::Cors;
 pub use front::{Front, Protection};
-pub use intake::{Refusal, RequestMetrics};
-pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake};
+pub use intake::{Refusal, RequestMetrics, count_refusal};
+pub use listener::{Divert, Limits, Listener, UNREAD, gives_up, handshake, report_handshake};
 pub use port::{Listen, Port, PortBlock};
 pub use prefix::PathPrefix;
+pub use problems::SavedLosses;
 pub use process::ProcessMetrics;
 pub use receiver::{Intake, Push, PushApi, PushConfig, PushReceiver, push_route};
 pub use released::{ProcessFigures, RequestFigures, receive};

@@ -23,6 +23,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::front::{Front, authenticate};
 use super::sockets::listen_tcp;
+use alloy_system::{Account, Fault, inherit, report, spawn_blocking};
+
+const HANDSHAKE: (&str, &str, &str) = (
+    "TLS handshake failed",
+    "a TLS handshake with a client has failed",
+    "Check that the client uses TLS, trusts this certificate, and has one that is trusted here.",
+);
+const SENDER_HANDSHAKE: Fault = Fault::error(HANDSHAKE.0, HANDSHAKE.1, HANDSHAKE.2);
+/// A browser that asks its user about a certificate also ends a handshake.
+const VISITOR_HANDSHAKE: Fault = Fault::notice(HANDSHAKE.0, HANDSHAKE.1, HANDSHAKE.2);
 
 /// The longest time until a connection must have sent its first bytes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -130,7 +140,7 @@ impl Listener {
             let (permit, accepted) = tokio::select! {
                 next = next => next,
                 _ = look.tick(), if refresh_certificates.is_some() => {
-                    refresh_certificates.clone().map(tokio::task::spawn_blocking);
+                    refresh_certificates.clone().map(spawn_blocking);
                     continue;
                 }
                 () = &mut stop => break,
@@ -139,10 +149,10 @@ impl Listener {
                 Ok((stream, client)) => {
                     let _ = stream.set_nodelay(true);
                     let connection = connect(stream, client);
-                    connections.spawn(async move {
+                    connections.spawn(inherit(async move {
                         let _permit = permit;
                         connection.await;
-                    });
+                    }));
                 }
                 Err(error) => {
                     // The usual reason is a lack of file descriptors. The pause keeps the loop
@@ -178,6 +188,10 @@ async fn handle(
             // The first byte tells them apart: HTTP methods are upper-case words, and TLS begins
             // with byte 22.
             (_, Some(_)) if head[0].is_ascii_uppercase() => {
+                report_handshake(&std::io::Error::new(
+                    std::io::ErrorKind::InvalidData,
+                    "the client speaks plain HTTP",
+                ));
                 // Closing with unread bytes would reset the connection before the client has read the response.
                 let refuse = async {
                     let _ = stream.read(&mut [0; 4096]).await?;
@@ -203,7 +217,17 @@ pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Option<TlsStream<S>> {
     let accepted = timeout(HEAD_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await.ok()?;
     // The cause is the client's version, certificate or timeout. The client was informed by an alert.
-    accepted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake has failed")).ok()
+    accepted.inspect_err(report_handshake).ok()
+}
+
+/// Reports a failed TLS handshake, unless the client has only tested that the port is open.
+pub fn report_handshake(error: &std::io::Error) {
+    if error.kind() == std::io::ErrorKind::InvalidData {
+        report(
+            if Account::current().id().is_empty() { &VISITOR_HANDSHAKE } else { &SENDER_HANDSHAKE },
+            error,
+        );
+    }
 }
 
 /// Wraps a connection so that writing fails if the client reads nothing for this time.

@@ -154,6 +154,7 @@ impl Port {
         self.health.ok();
         self.announce(&listener);
         let listener = listener.limited(self.listen.limits.clone());
+        let router = router.layer(axum::middleware::from_fn(super::intake::count_refusals));
         listener.serve(router, self.front.clone(), None, stop).await;
     }
 
@@ -162,6 +163,7 @@ impl Port {
         let component_id = &*self.id;
         if self.listen.host.is_empty() && self.front.is_open() {
             tracing::warn!(
+                problem = false,
                 component_id,
                 address,
                 "everybody who can reach this machine can send data here, because no listen_address is set; \

@@ -51,7 +51,7 @@ pub(super) async fn of_module(
         return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
     };
     let (send, lists) = mpsc::channel(1);
-    tokio::spawn(async move {
+    alloy_system::spawn(async move {
         let _permit = permit;
         loop {
             let rates = tokio::select! {

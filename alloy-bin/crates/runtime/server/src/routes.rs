@@ -58,7 +58,9 @@ impl State {
 
     /// Returns the agent's own metrics.
     pub(super) fn figures(&self) -> Page {
-        self.collect(Page::default())
+        let mut page = self.collect(Page::default());
+        problems::collect(self, &mut page);
+        page
     }
 
     /// Returns those of the agent's own metrics that have these names.
@@ -93,7 +95,7 @@ pub fn router(state: Arc<State>) -> Router {
         .route("/api/v0/component/{*path}", get(exported))
         .merge(cluster::routes())
         .merge(components::routes())
-        .merge(problems::routes())
+        .merge(problems::routes(&state))
         .route("/api/v0/web/debug/{*id}", get(tail::debug))
         .route("/api/v0/web/graph", get(rates::of_root))
         .route("/api/v0/web/graph/{*module}", get(rates::of_module))

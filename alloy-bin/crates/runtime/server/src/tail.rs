@@ -110,7 +110,7 @@ pub(super) async fn debug(
     }
     let (send, lines) = mpsc::channel(1);
     let allowed = state.tail.allowed.subscribe();
-    tokio::spawn(async move {
+    alloy_system::spawn(async move {
         let _permit = permit;
         follow(watched, allowed, send).await;
     });

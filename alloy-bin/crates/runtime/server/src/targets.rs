@@ -1,4 +1,4 @@
-//! The scrape targets of the whole cluster with their states, for pages and problems.
+//! The scrape targets of the whole cluster with their states, for pages.
 
 use super::routes::State;
 use alloy_ownership::{Fact, KeyFacts};
@@ -23,7 +23,6 @@ impl Health {
         }
     }
 
-    #[cfg(feature = "ui")]
     pub(super) fn word(self) -> &'static str {
         match self {
             Health::Down => "down",
@@ -35,9 +34,7 @@ impl Health {
 
 /// A target with its labels and its state.
 pub(super) struct Target {
-    #[cfg_attr(not(feature = "ui"), expect(dead_code, reason = "only the page shows it"))]
     pub(super) known: KeyFacts,
-    #[cfg_attr(not(feature = "ui"), expect(dead_code, reason = "only the page shows them"))]
     pub(super) labels: Vec<(String, String)>,
     pub(super) health: Health,
 }
@@ -84,10 +81,11 @@ pub(super) async fn list(state: &State, search: &str) -> Vec<Target> {
 
 /// Splits a search into words for [`matches`].
 pub(super) fn words_of(search: &str) -> Vec<String> {
-    search.split_whitespace().map(normalized).collect()
+    search.split_whitespace().map(str::to_lowercase).collect()
 }
 
-/// True if each word is a part of the name or of a label written as `name=value`.
+/// True if each word is a part of the name or of a label written as `name=value`. A word with quotes, as in a query,
+/// is a whole label: `job="node"`.
 pub(super) fn matches<'a>(
     words: &[String],
     name: &str,
@@ -98,12 +96,10 @@ pub(super) fn matches<'a>(
     }
     let name = name.to_lowercase();
     let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={value}").to_lowercase()).collect();
-    words.iter().all(|word| name.contains(word) || labels.iter().any(|label| label.contains(word)))
-}
-
-/// Users may write `job="node"` as in a query, or `job=node`.
-fn normalized(word: &str) -> String {
-    word.to_lowercase().replace('"', "")
+    words.iter().all(|word| match word.strip_suffix('"').filter(|word| word.contains("=\"")) {
+        Some(quoted) => labels.contains(&quoted.replacen('"', "", 1)),
+        None => name.contains(word) || labels.iter().any(|label| label.contains(word)),
+    })
 }
 
 #[cfg(test)]
@@ -123,7 +119,7 @@ mod tests {
         for search in ["", "a:9100", "job=node", "job=\"node\"", "JOB=Node metrics"] {
             assert!(found(search), "{search}");
         }
-        for search in ["job=nodes", "job=node b:9100"] {
+        for search in ["job=nodes", "job=\"no\"", "job=node b:9100"] {
             assert!(!found(search), "{search}");
         }
     }

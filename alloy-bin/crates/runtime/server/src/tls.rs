@@ -9,6 +9,17 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 
 use super::settings::{ClientAuth, Pem, TlsBlock, Version};
 use alloy_http::{Authorities, CertificateNeeded, certificates, own_certificate, private_key};
+use alloy_system::{Condition, Fault};
+
+const REMEDY: &str =
+    "Correct the files before the old certificate expires. With them, the agent would not start again.";
+const UNREADABLE: Fault =
+    Fault::warning("Certificate unusable", "cannot read the certificates again; the old ones go on", REMEDY);
+const INVALID: Fault = Fault::warning(
+    "Certificate unusable",
+    "the changed certificates are not usable; the old ones go on",
+    REMEDY,
+);
 
 /// Returns the names of the cipher suites in the IANA registry, which Go uses, too.
 pub(super) fn cipher_suites() -> Vec<String> {
@@ -26,6 +37,8 @@ pub struct Tls {
     config: RwLock<Arc<ServerConfig>>,
     /// The content that was read last, valid or not, so that an invalid file is reported only once.
     read: Mutex<Material>,
+    unreadable: Condition,
+    invalid: Condition,
 }
 
 /// The content of all PEM texts.
@@ -42,7 +55,8 @@ impl Tls {
         let protocols: Vec<Vec<u8>> = protocols.iter().map(|name| name.to_vec()).collect();
         let material = Material::read(&block)?;
         let config = RwLock::new(Arc::new(configure(&block, &protocols, &material)?));
-        Ok(Tls { block, protocols, config, read: Mutex::new(material) })
+        let (unreadable, invalid) = Default::default();
+        Ok(Tls { block, protocols, config, read: Mutex::new(material), unreadable, invalid })
     }
 
     /// Returns the configuration for the next connection.
@@ -52,17 +66,10 @@ impl Tls {
 
     /// Reads the files again. If they have changed and are valid, they are used for new connections.
     pub fn refresh(&self) {
-        let material = match Material::read(&self.block) {
-            Ok(material) => material,
-            Err(error) => {
-                // The file may be in the middle of being replaced. The next check tries again.
-                tracing::warn!(
-                    error = format!("{error:#}"),
-                    "cannot read the certificates again; the old ones go on"
-                );
-                return;
-            }
-        };
+        let material = Material::read(&self.block);
+        // The file may be in the middle of being replaced. The next check tries again.
+        self.unreadable.set(&UNREADABLE, material.as_ref().err());
+        let Ok(material) = material else { return };
         let mut read = self.read.lock().expect("no code panics while holding it");
         if *read == material {
             return;
@@ -70,14 +77,10 @@ impl Tls {
         match configure(&self.block, &self.protocols, &material) {
             Ok(config) => {
                 *self.config.write().expect("no code panics while holding it") = Arc::new(config);
+                self.invalid.clear();
                 tracing::info!("the server's certificates have changed and are used from now on");
             }
-            Err(error) => {
-                tracing::error!(
-                    error = format!("{error:#}"),
-                    "the changed certificates are not usable; the old ones go on"
-                );
-            }
+            Err(error) => self.invalid.raise(&INVALID, error),
         }
         *read = material;
     }

@@ -136,6 +136,11 @@ impl Account {
         &self.0.id
     }
 
+    /// Returns the relation between the component's input and its output.
+    pub fn flow(&self) -> Flow {
+        self.0.flow
+    }
+
     /// Runs a future with this account as the current one.
     pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(Scope { account: self.clone(), batch: None }, work)

@@ -23,6 +23,8 @@ mod tasks;
 
 pub use account::{Account, Balance, Flow, discard};
 pub use clock::{UniqueTimes, now_ns, now_s};
-pub use problems::{Condition, Discarded, Problem, list_log_line, report};
+pub use problems::{Condition, Discarded, Problem, list_log_line, report, set_fault};
 pub use reason::{Fate, Fault, Reason, Severity};
-pub use tasks::{Pauses, essential, finished, inherit, join, report_panics, spawn, supervise};
+pub use tasks::{
+    Pauses, essential, finished, inherit, join, report_panics, spawn, spawn_blocking, supervise,
+};

@@ -74,6 +74,17 @@ pub fn report(fault: &Fault, detail: impl Display) {
     }
 }
 
+/// Lists a fault of the current account while there is an error. This is a [`Condition`] that the account keeps, for
+/// work that a component repeats in one place.
+pub fn set_fault(fault: &Fault, error: Option<impl Display>) {
+    let (account, key) = (Account::current(), Key::Fault(fault.message));
+    let Some(error) = error else { return drop(account.lock_problems().conditions.remove(&key)) };
+    let detail = shortened(&error);
+    if account.lock_problems().raise(key, fault, &detail, now_s()) {
+        log(&account, fault, &detail);
+    }
+}
+
 /// Lists a warning or an error of the agent's log for five minutes. So a fault that is only logged is still seen.
 pub fn list_log_line(severity: Severity, message: &str, fields: &str) {
     let (account, now_s) = (Account::current(), now_s());
@@ -88,6 +99,24 @@ impl Account {
     /// Removes the [lines of the log](list_log_line) from the problems, because their cause is known to be gone.
     pub fn forget_log_lines(&self) {
         self.lock_problems().events.retain(|_, event| event.remedy != LOGGED_REMEDY);
+    }
+
+    /// Removes the faults of a component that is built again. Its losses stay.
+    pub fn forget_faults(&self) {
+        let mut problems = self.lock_problems();
+        problems.events.clear();
+        problems.conditions.retain(|key, _| matches!(key, Key::Condition(_)));
+    }
+}
+
+impl Severity {
+    /// Returns the severity of a loss that ended so many seconds ago, or `None` if it is no longer listed.
+    pub fn of_loss(age_s: u64) -> Option<Severity> {
+        match age_s {
+            ..LOSS_ACUTE_S => Some(Severity::Error),
+            LOSS_ACUTE_S..LOSS_LISTED_S => Some(Severity::Notice),
+            _ => None,
+        }
     }
 }
 
@@ -111,7 +140,7 @@ impl Condition {
             let number = account.lock_problems().next_condition();
             (account, number)
         });
-        if account.lock_problems().raise(*number, fault, &detail, now_s()) {
+        if account.lock_problems().raise(Key::Condition(*number), fault, &detail, now_s()) {
             log(account, fault, &detail);
         }
     }
@@ -119,7 +148,14 @@ impl Condition {
     /// Ends the fault. Returns true if it was raised.
     pub fn clear(&self) -> bool {
         let raised = lock(&self.0).take();
-        raised.map(|(account, number)| account.lock_problems().conditions.remove(&number)).is_some()
+        raised
+            .map(|(account, number)| account.lock_problems().conditions.remove(&Key::Condition(number)))
+            .is_some()
+    }
+
+    /// True between [`Condition::raise`] and [`Condition::clear`].
+    pub fn is_raised(&self) -> bool {
+        lock(&self.0).is_some()
     }
 
     /// Raises the fault if there is an error, and clears it otherwise.
@@ -144,9 +180,16 @@ pub(crate) struct Problems {
     discards: Discards,
     /// By their message.
     events: BTreeMap<String, Event>,
-    /// One for each raised [`Condition`], by its number.
-    conditions: BTreeMap<u64, (Fault, Seen)>,
+    conditions: BTreeMap<Key, (Fault, Seen)>,
     last_condition: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    /// The number of a [`Condition`].
+    Condition(u64),
+    /// The message of a fault of [`set_fault`].
+    Fault(&'static str),
 }
 
 type Discards = BTreeMap<(Arc<str>, Fate, &'static str), Discard>;
@@ -205,7 +248,17 @@ pub(crate) fn note_discard(account: &Account, reason: &Reason, items: u64, detai
     if reason.fate == Fate::Filtered {
         tracing::debug!(component_id, fate, reason = name, items, total, "{message}");
     } else {
-        tracing::warn!(component_id, fate, reason = name, items, total, detail, remedy, "{message}");
+        tracing::warn!(
+            problem = false,
+            component_id,
+            fate,
+            reason = name,
+            items,
+            total,
+            detail,
+            remedy,
+            "{message}"
+        );
     }
 }
 
@@ -246,12 +299,12 @@ impl Problems {
     }
 
     /// Returns true if the condition did not have this fault before.
-    fn raise(&mut self, number: u64, fault: &Fault, detail: &str, now_s: u64) -> bool {
-        let before = self.conditions.remove(&number).filter(|(known, _)| known == fault);
+    fn raise(&mut self, key: Key, fault: &Fault, detail: &str, now_s: u64) -> bool {
+        let before = self.conditions.remove(&key).filter(|(known, _)| known == fault);
         let is_new = before.is_none();
         let mut seen = before.map(|(_, seen)| seen).unwrap_or_default();
         seen.note(detail, now_s);
-        self.conditions.insert(number, (*fault, seen));
+        self.conditions.insert(key, (*fault, seen));
         is_new
     }
 
@@ -312,8 +365,7 @@ impl Discard {
             return None;
         }
         let (severity, title) = match fate {
-            Fate::Lost if self.seen.is_within(LOSS_ACUTE_S, now_s) => (Severity::Error, "Data lost"),
-            Fate::Lost => (Severity::Notice, "Data lost"),
+            Fate::Lost => (Severity::of_loss(now_s.saturating_sub(self.seen.last_s))?, "Data lost"),
             Fate::Refused => (Severity::Error, "Data refused"),
             Fate::Filtered => (Severity::Notice, "Data not used"),
         };
@@ -345,8 +397,8 @@ fn problem(
 fn log(account: &Account, Fault { severity, message, remedy, .. }: &Fault, detail: &str) {
     let component_id = component_id(account);
     match severity {
-        Severity::Error => tracing::error!(component_id, detail, remedy, "{message}"),
-        Severity::Warning => tracing::warn!(component_id, detail, remedy, "{message}"),
+        Severity::Error => tracing::error!(problem = false, component_id, detail, remedy, "{message}"),
+        Severity::Warning => tracing::warn!(problem = false, component_id, detail, remedy, "{message}"),
         Severity::Notice => tracing::info!(component_id, detail, "{message}"),
     }
 }

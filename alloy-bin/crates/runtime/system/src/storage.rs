@@ -96,7 +96,7 @@ pub fn open(path: &Path) -> anyhow::Result<File> {
     }
     let left = withhold(path, withheld);
     if let Some(first) = left.first() {
-        tracing::warn!(
+        tracing::warn!(problem = false,
             count = left.len(),
             first = %first.display(),
             "other users may read stored data, and it is not this user's to change that"

@@ -21,6 +21,12 @@ pub fn spawn<F: Future<Output: Send + 'static> + Send + 'static>(work: F) -> Joi
     tokio::spawn(inherit(work))
 }
 
+/// Runs a function with the current account on a thread for blocking work.
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let account = Account::current();
+    tokio::task::spawn_blocking(move || account.enter(work))
+}
+
 /// Gives the current account to a future that becomes a task of a `JoinSet`.
 pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> + use<F> {
     Account::current().scope(work)

@@ -104,7 +104,7 @@ async fn drive(
     let first = arguments.borrow_and_update().clone();
     let (folder, boot) = (base.storage.clone(), base.boot.clone());
     let recovery =
-        finished(tokio::task::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await);
+        finished(alloy_system::spawn_blocking(move || Recovery::open(&folder, boot.as_ref())).await);
     turns.restore(&recovery.bookmarks);
     let mut driver = Driver::new(base, first, recovery, turns.keeper()).await;
     turns.set_files(&driver.targets);
@@ -341,13 +341,13 @@ impl Driver {
                 let waited = path.map(|path| self.relabelled.handle_stopped(key, &path, position));
                 self.left.insert(key);
                 let (fanout, sharing) = (self.fanout.clone(), self.arguments.sharing);
-                self.flushing.spawn(async move {
+                self.flushing.spawn(alloy_system::inherit(async move {
                     if sharing == Sharing::Clustered {
                         // The next owner sends all lines again that are not delivered by then.
                         fanout.flush().await;
                     }
                     (key, position)
-                });
+                }));
                 waited.into_iter().flatten().for_each(|turn| self.handle_turn(turn, turns));
             }
         }

@@ -10,6 +10,13 @@ use super::Position;
 use super::content::Opened;
 use super::packed::Format;
 use super::rotated::{self, Rotated};
+use alloy_component::{Reason, discard};
+
+const ROTATED_UNREADABLE: Reason = Reason::lost(
+    "file_unreadable",
+    "a rotated file is left out",
+    "Let the agent's user read rotated files, too.",
+);
 
 /// The minimum size of a fingerprint that proves without the inode that a path still holds the same
 /// file. Shorter heads may be the same in all files of a program, and reading a few bytes twice is
@@ -208,7 +215,7 @@ fn open(file: &Rotated) -> io::Result<Option<Opened>> {
         Ok(_) => Err(RENAMED.into()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(RENAMED.into()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            tracing::warn!(path = %file.path.display(), %error, "a rotated file is left out");
+            discard(&ROTATED_UNREADABLE, 0, format_args!("{}: {error}", file.path.display()));
             Ok(None)
         }
         Err(error) => Err(error),

@@ -25,11 +25,22 @@ use super::room::Room;
 use super::tail::{Begin, CLOSE_AFTER, Reading, Tail};
 use super::watches::{Watch, Watches};
 use super::{Journal, Metrics, Position};
-use alloy_component::Fanout;
+use alloy_component::{Condition, Fanout, Fault};
 use alloy_formats::telemetry::{Labels, LogBatch};
 use alloy_ownership::Keeper;
 use alloy_system::{finished, join};
 use sweep::Looks;
+
+const UNREADABLE: Fault = Fault::error(
+    "File unreadable",
+    "cannot read file, trying again",
+    "Let the agent's user read the file and its folders.",
+);
+const MISSING: Fault = Fault::notice(
+    "File missing",
+    "a file is not there",
+    "Check the path and the mounts, unless the file comes later.",
+);
 
 mod sweep;
 #[cfg(test)]
@@ -128,8 +139,8 @@ struct File {
     leaving: Leaving,
     /// Stops the reader after the current batch. `None` while there is no reader.
     stop: Option<CancellationToken>,
-    /// The last error that was logged. It is logged again only after it went away or another error came.
-    error: Option<Box<str>>,
+    /// Raised while the file cannot be read.
+    error: Condition,
 }
 
 /// The decision to stop following a file.
@@ -216,7 +227,7 @@ impl Pool {
             watch: None,
             leaving: Leaving::No,
             stop: None,
-            error: None,
+            error: Condition::default(),
         };
         let delay = options.initial_delay;
         self.files.insert(key, Box::new(file));
@@ -346,7 +357,7 @@ impl Pool {
         };
         match outcome {
             Outcome::CaughtUp { has_read } => {
-                file.error = None;
+                file.error.clear();
                 file.wait = if has_read { poll_min } else { (file.wait * 2).clamp(poll_min, poll_max) };
                 let due = now + file.wait;
                 self.look_at(key, due);
@@ -355,7 +366,7 @@ impl Pool {
                 }
             }
             Outcome::More => {
-                file.error = None;
+                file.error.clear();
                 self.make_ready(key);
             }
             Outcome::Failed(error) => self.handle_error(key, &error),
@@ -370,17 +381,13 @@ impl Pool {
         self.leave(key);
     }
 
-    /// Handles a read error: logs it once, and schedules the next attempt.
+    /// Handles a read error: reports it, and schedules the next attempt.
     fn handle_error(&mut self, key: u64, error: &io::Error) {
         self.shared.metrics.read_errors.fetch_add(1, Relaxed);
         let Some(file) = self.files.get_mut(&key) else { return };
-        let text = error.to_string();
-        if file.error.as_deref() != Some(&text) {
-            let path = file.tail.as_ref().map(|tail| tail.path().display());
-            tracing::warn!(component_id = %self.shared.id, path = path.map(tracing::field::display), error = %text,
-                "cannot read file, trying again");
-            file.error = Some(text.into());
-        }
+        let fault = if error.kind() == io::ErrorKind::NotFound { &MISSING } else { &UNREADABLE };
+        let path = file.tail.as_ref().map(|tail| tail.path().display().to_string()).unwrap_or_default();
+        file.error.raise(fault, format_args!("{path}: {error}"));
         file.wait = (file.wait * 2).clamp(self.shared.options.poll_min, self.shared.options.poll_max);
         let due = Instant::now() + file.wait;
         self.look_at(key, due);
@@ -451,7 +458,7 @@ impl Pool {
 
     /// Returns the files whose last read has failed.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = u64> {
-        self.files.iter().filter(|(_, file)| file.error.is_some()).map(|(key, _)| *key)
+        self.files.iter().filter(|(_, file)| file.error.is_raised()).map(|(key, _)| *key)
     }
 }
 

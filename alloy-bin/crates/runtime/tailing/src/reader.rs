@@ -236,7 +236,7 @@ impl Reader {
             self.shared.metrics.refused.fetch_add(1, Relaxed);
             self.shared.keeper.iter().for_each(Keeper::report_refusal);
             if !said.swap(true, Relaxed) {
-                tracing::warn!(component_id = %self.shared.id, path = %tail.path().display(), %error,
+                tracing::warn!(problem = false, component_id = %self.shared.id, path = %tail.path().display(), %error,
                     "lines wait, the receiver has no room");
             }
         };
@@ -312,7 +312,7 @@ impl Shared {
 
 /// Returns the result of a task on a blocking thread, or `None` if the runtime is shutting down.
 async fn blocking<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    match tokio::task::spawn_blocking(task).await {
+    match alloy_system::spawn_blocking(task).await {
         Ok(done) => Some(done),
         Err(error) if error.is_cancelled() => None,
         Err(error) => std::panic::resume_unwind(error.into_panic()),

@@ -19,7 +19,14 @@ use super::packed::Format;
 use super::put_off::{Ask, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
+use alloy_component::{Reason, discard};
 use pending::Pending;
+
+const TRUNCATED: Reason = Reason::lost(
+    "file_truncated",
+    "a compressed file ends too early, its last lines may be missing",
+    "Check the program that compresses the file, and its disk.",
+);
 
 /// The time after which a rotated file without new data counts as finished, once the new file has
 /// its first bytes. Programs continue to write to a rotated file until they receive a signal to
@@ -344,8 +351,7 @@ impl Tail {
     fn say_trouble(&mut self) {
         if let Some(trouble) = self.state.open_mut().and_then(|open| open.content.poll_trouble()) {
             self.metrics.read_errors.fetch_add(1, Relaxed);
-            tracing::warn!(path = %self.claims.path.display(), error = %trouble,
-                "a compressed file ends too early, its last lines may be missing");
+            discard(&TRUNCATED, 0, format_args!("{}: {trouble}", self.claims.path.display()));
         }
     }
 

@@ -229,7 +229,9 @@ impl Consumer<OtlpBatch> for Shared {
             let mut offers = JoinSet::new();
             for (owner, part) in rest.drain(..).flat_map(|part| by_owner(&route, &part)) {
                 let member = owner.map(|index| route.name(index).to_owned());
-                offers.spawn(Attempt::current().scope(self.clone().offer(member, part)));
+                offers.spawn(alloy_component::inherit(
+                    Attempt::current().scope(self.clone().offer(member, part)),
+                ));
             }
             let mut refusal = None;
             while let Some(result) = offers.join_next().await {

@@ -155,7 +155,7 @@ impl Driver {
         let (sender, mut existing) = mpsc::channel(1);
         // The task ends when the set is dropped.
         let mut listing = JoinSet::new();
-        listing.spawn(list(self.engine.clone(), sender));
+        listing.spawn(alloy_component::essential(list(self.engine.clone(), sender)));
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,

@@ -232,10 +232,10 @@ impl Driver {
             return;
         };
         let (api, begins) = (self.api.clone(), self.begins.clone());
-        self.tries.spawn(async move {
+        self.tries.spawn(alloy_system::inherit(async move {
             let _turn = begins.acquire().await;
             (key, follow::can_read(&api, &container).await)
-        });
+        }));
     }
 
     fn start(&mut self, key: u64, state: Option<&Bytes>) {

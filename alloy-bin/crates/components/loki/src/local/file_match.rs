@@ -92,7 +92,7 @@ impl Component for FileMatch {
             let period = now.sync_period;
             let before = self.found().fingerprint;
             let find = move || find_changed(&now.path_targets, now.ignore_older_than, before);
-            let Ok(found) = tokio::task::spawn_blocking(find).await else { return };
+            let Ok(found) = alloy_component::spawn_blocking(find).await else { return };
             self.export(found);
             tokio::select! {
                 () = stop.cancelled() => return,

@@ -12,7 +12,7 @@ use axum::routing::get;
 use super::arguments::Arguments;
 use super::body::Form;
 use super::shape::{Shape, Shaped};
-use alloy_component::Fanout;
+use alloy_component::{Fanout, Reason, discard};
 use alloy_formats::telemetry::{LogBatch, metrics};
 use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route};
 use alloy_system::UniqueTimes;
@@ -100,7 +100,10 @@ async fn take(
             shape.shape(streams, tenant.as_deref(), push.lanes(), first_ns);
         let batches = batches.values().map(|batch| (batch.lane, batch.len(), batch)).collect();
         push.forward(next, batches, &api.entries).await?;
-        api.dropped.fetch_add(dropped, Relaxed);
+        if dropped > 0 {
+            api.dropped.fetch_add(dropped, Relaxed);
+            discard(&Reason::filtered("configuration"), dropped, "");
+        }
         match wrong {
             None => Ok(StatusCode::NO_CONTENT),
             Some(reason) => Err(Refusal::malformed(format!("streams were left out; the first: {reason}"))),

@@ -121,7 +121,7 @@ impl Shared {
                 self.with(|writers, now| writers.set_destination(destination, now));
             }
             for (member, incarnation) in self.with(|writers, _| writers.poll_unnotified()) {
-                telling.spawn(self.clone().tell(member, incarnation));
+                telling.spawn(alloy_component::inherit(self.clone().tell(member, incarnation)));
             }
             while telling.try_join_next().is_some() {}
             tokio::select! {
@@ -209,10 +209,10 @@ impl Shared {
             };
             let request = [&[METRICS][..], &plan.share.destination.to_le_bytes(), &part.body].concat();
             let relay = self.relay.clone();
-            requests.spawn(async move {
+            requests.spawn(alloy_component::inherit(async move {
                 let reply = tokio::time::timeout_at(deadline.into(), relay.ask(&member, &request)).await;
                 (member, part, reply.ok())
-            });
+            }));
         }
         for part in own {
             if let Err(error) = self.write(&part, plan.share).await {

@@ -9,13 +9,21 @@ use http::Uri;
 use tokio_util::sync::CancellationToken;
 
 use super::{ClientBlock, Common};
-use alloy_component::{ConsumeError, Consumer, Context, ExportType, Health, Removal, export};
+use alloy_component::{
+    ConsumeError, Consumer, Context, ExportType, Health, Reason, Removal, discard_otlp, export,
+};
 use alloy_delivery::{
     self, Backends, Batching, Dialect, Endpoint, Form, Group, OnTooManyRequests, Options, Outbox, Piece,
     Retry, Sink,
 };
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal, write_metrics};
 use alloy_otlp_core::{Packing, first_resource, join_packed, otlp_part, packed_plain_bytes, split_packed};
+
+const OVERSIZED: Reason = Reason::lost(
+    "larger_than_segment",
+    "dropped an item that is too large",
+    "Raise `segment_bytes` in the block `wal`, or send smaller items.",
+);
 
 /// Largest size of an uncompressed request. By default, receivers accept 4 MiB over gRPC.
 const REQUEST_BYTES: usize = 3 << 20;
@@ -244,9 +252,8 @@ impl Sink for Exporter {
         pieces.retain(|piece| {
             let fits = piece.body.len() <= self.piece_bytes_max;
             if !fits {
-                batch
-                    .dropped
-                    .note(piece.items.into(), "it is larger than half a segment of the exporter's log");
+                let why = "it is larger than half a segment of the exporter's log";
+                discard_otlp(batch, &OVERSIZED, piece.items.into(), why);
             }
             fits
         });

@@ -16,7 +16,8 @@ use alloy_component::ConsumeError;
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
 use alloy_formats::{Compression, UnpackError, unpack};
 use alloy_otlp_core::{check_otlp, otlp_from_json};
-use alloy_server::{BodyError, Reservation, Room};
+use alloy_server::{BodyError, Reservation, Room, count_refusal};
+use hyper::StatusCode;
 
 /// Memory limit for all requests of a receiver, in bytes. It includes the data as received and
 /// after decompression. Six of the largest requests that HTTP accepts by default fit into it.
@@ -239,6 +240,14 @@ impl Ingest {
             Err(Refusal::Full(..)) => 3,
             Err(Refusal::Unavailable(..) | Refusal::TimedOut(_)) => 4,
         };
+        match answer {
+            Ok(()) => {}
+            Err(Refusal::Malformed(why)) => count_refusal(StatusCode::BAD_REQUEST, why),
+            Err(Refusal::TooLarge(why)) => count_refusal(StatusCode::PAYLOAD_TOO_LARGE, why),
+            Err(Refusal::Full(why, _) | Refusal::Unavailable(why, _) | Refusal::TimedOut(why)) => {
+                count_refusal(StatusCode::SERVICE_UNAVAILABLE, why);
+            }
+        }
         let metrics = &self.metrics;
         metrics.requests[transport as usize][kind].fetch_add(1, Ordering::Relaxed);
         let by_items = if answer.is_ok() { &metrics.accepted } else { &metrics.refused };

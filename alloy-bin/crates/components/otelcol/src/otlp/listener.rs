@@ -19,8 +19,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 use super::settings::Keepalive;
+use alloy_component::Account;
 use alloy_server::sockets::bind_tcp;
-use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, gives_up, handshake};
+use alloy_server::{Limits, Listener, Tls, TlsBlock, UNREAD, count_refusal, gives_up, handshake};
+use hyper::StatusCode;
 
 /// Largest number of open connections of a port. Each uses about 20 KiB and a file descriptor.
 /// Further connections wait in the kernel's queue.
@@ -79,7 +81,7 @@ impl Port {
 
     /// Warns that the port is open for everybody although the configuration does not say so.
     pub fn warn_of_open(&self, component_id: &str) {
-        tracing::warn!(
+        tracing::warn!(problem = false,
             component_id,
             address = %self.address,
             "everybody who can reach this machine can send data here, because no endpoint is set; \
@@ -138,6 +140,15 @@ async fn connect<F>(
     }
 }
 
+/// Returns the status of a request that was refused before its message was read: for its credentials, path or type.
+fn early_refusal(response: &Response<Reply>) -> Option<StatusCode> {
+    match response.headers().get("grpc-status").map(|code| code.as_bytes()) {
+        Some(b"7" | b"16") => Some(StatusCode::UNAUTHORIZED),
+        Some(b"12") => Some(StatusCode::NOT_FOUND),
+        _ => Some(response.status()).filter(|status| matches!(status.as_u16(), 401 | 403..=405 | 415)),
+    }
+}
+
 async fn talk<F>(
     io: impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     manners: &Manners,
@@ -146,9 +157,18 @@ async fn talk<F>(
 ) where
     F: Future<Output = Response<Reply>> + Send + 'static,
 {
-    let service = service_fn(move |request| {
+    // The requests of HTTP/2 run in tasks of the library.
+    let account = Account::current();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let uri = (!request.method().is_safe()).then(|| request.uri().clone());
         let answering = answer(request);
-        async move { Ok::<_, std::convert::Infallible>(answering.await) }
+        account.scope(async move {
+            let response = answering.await;
+            if let (Some(uri), Some(status)) = (uri, early_refusal(&response)) {
+                count_refusal(status, uri.path());
+            }
+            Ok::<_, std::convert::Infallible>(response)
+        })
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     if manners.is_grpc {

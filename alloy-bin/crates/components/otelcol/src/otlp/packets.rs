@@ -12,12 +12,18 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::ingest::Ingest;
-use alloy_component::Attempt;
+use alloy_component::{Attempt, Reason, discard};
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
 use alloy_otlp_core::join_otlp;
 use alloy_server::datagrams;
 use alloy_server::sockets::bind_udp;
+
+const MALFORMED: Reason = Reason::lost(
+    "malformed",
+    "a packet has no spans of Jaeger",
+    "Check that the sender uses this port's protocol.",
+);
 
 /// The time that the consumers have for packets.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -73,7 +79,11 @@ impl Packets {
                 self.put(&packet[..length], client, &queue).await;
             }
         };
-        tokio::join!(receive, self.pass_on(waiting, ingest));
+        tokio::join!(
+            receive,
+            self.pass_on(waiting, ingest),
+            datagrams::watch(Some(self.address), stop.clone())
+        );
     }
 
     async fn put(&self, packet: &[u8], client: SocketAddr, queue: &mpsc::Sender<OtlpBatch>) {
@@ -83,7 +93,7 @@ impl Packets {
                 let _ = queue.send(batch).await;
             }
             Err(error) => {
-                tracing::debug!(%client, %error, "a packet has no spans of Jaeger");
+                discard(&MALFORMED, 0, format_args!("from {client}: {error}"));
                 self.malformed.fetch_add(1, Ordering::Relaxed);
             }
         }

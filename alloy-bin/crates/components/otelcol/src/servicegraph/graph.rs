@@ -6,6 +6,7 @@ use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
 use crate::spanmetrics::{ArrivalTime, Histogram, Owned, Series, Start, Table};
 use crate::summaries::Instance;
+use alloy_component::{Reason, discard};
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
 use alloy_formats::proto::otlp::status_code::ERROR;
 use alloy_formats::telemetry::{OtlpBatch, metrics};
@@ -13,6 +14,12 @@ use alloy_otlp_core::{
     AnyValue, Attributes, MetricKind, NewMetric, NewResource, NewScope, OtlpItem, Scalar, for_each_otlp_item,
     new_otlp_metrics,
 };
+
+const STORE_FULL: Reason = Reason::lost(
+    "store_full",
+    "spans are missing in the service graph, because too many requests wait for their other side",
+    "Raise `max_items` in the block `store`.",
+);
 
 /// The time after which a series without requests is forgotten.
 const SERIES_AGE_MAX: Duration = Duration::from_secs(15 * 60);
@@ -60,12 +67,15 @@ impl Graph {
 
     /// Adds the spans of a message.
     pub(crate) fn add(&mut self, batch: &OtlpBatch) {
-        let now = Instant::now();
+        let (now, dropped) = (Instant::now(), self.counts.dropped);
         for_each_otlp_item(batch, |span| {
             if let Some(service) = span.resource.text("service.name") {
                 self.add_span(span, &service, now);
             }
         });
+        if self.counts.dropped > dropped {
+            discard(&STORE_FULL, self.counts.dropped - dropped, "");
+        }
     }
 
     fn add_span(&mut self, span: &OtlpItem<'_, '_>, service: &str, now: Instant) {

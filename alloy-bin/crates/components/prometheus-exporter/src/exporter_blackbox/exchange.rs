@@ -164,12 +164,13 @@ async fn exchange(
         let mut builder = http2::Builder::new(TokioExecutor::new());
         let (mut sender, connection) = builder.timer(TokioTimer::new()).handshake(io).await?;
         // The reader of the answer gets the connection's errors.
-        let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
+        let connection =
+            AbortOnDropHandle::new(alloy_component::spawn(async move { drop(connection.await) }));
         return Ok((sender.send_request(request).await.context("no answer")?, connection));
     }
     // Some servers compare the names of headers exactly, and know them only as Go writes them.
     let (mut sender, connection) = http1_client().title_case_headers(true).handshake(io).await?;
-    let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
+    let connection = AbortOnDropHandle::new(alloy_component::spawn(async move { drop(connection.await) }));
     Ok((sender.send_request(request).await.context("no answer")?, connection))
 }
 
@@ -182,7 +183,7 @@ async fn tunnel(
 ) -> anyhow::Result<Box<dyn Stream>> {
     ensure!(proxy.uri().scheme_str() == Some("http"), "probes use only proxies with http:// here");
     let (mut sender, connection) = http1_client().handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(async move { drop(connection.with_upgrades().await) });
+    alloy_component::spawn(async move { drop(connection.with_upgrades().await) });
     let mut request = Request::new(Empty::<Bytes>::new());
     *request.method_mut() = Method::CONNECT;
     *request.uri_mut() = to.parse().context("the server's address")?;

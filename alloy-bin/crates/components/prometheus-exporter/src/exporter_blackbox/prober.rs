@@ -101,7 +101,7 @@ impl Prober {
             }
             Err(error) if failing.insert(key.clone()) => {
                 let error = format!("{error:#}");
-                tracing::warn!(target_address = target, module, error, "a probe fails");
+                tracing::warn!(problem = false, target_address = target, module, error, "a probe fails");
             }
             Err(error) => {
                 let error = format!("{error:#}");

@@ -1,6 +1,6 @@
 //! Answers a scrape: connects, runs the collectors one after the other, and logs changes of their state.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +13,18 @@ use super::arguments::{Arguments, Options};
 use super::collectors::Collector;
 use super::server::Connector;
 use crate::metric::{Metric, gauge};
+use alloy_component::{Condition, Fault};
+
+const SERVER_FAILS: Fault = Fault::error(
+    "Source unreadable",
+    "the MySQL server cannot be read",
+    "Check the address and the credentials in `data_source_name`.",
+);
+const COLLECTOR_FAILS: Fault = Fault::warning(
+    "Collector fails",
+    "a collector fails",
+    "Grant the user the privilege, or disable the collector.",
+);
 
 /// The header with the scrape's timeout in seconds, and the timeout without it.
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
@@ -33,7 +45,7 @@ pub(super) struct Scraper {
     collectors: Vec<&'static Collector>,
     options: Options,
     /// The collectors that have failed in the last scrape; `connection` for the server as a whole.
-    failing: Mutex<BTreeSet<&'static str>>,
+    failing: Mutex<BTreeMap<&'static str, Condition>>,
 }
 
 impl Scraper {
@@ -76,31 +88,26 @@ impl Scraper {
             self.tell(collector.name, outcome);
         }
         // The goodbye does not delay the page.
-        tokio::spawn(server.close());
+        alloy_component::spawn(server.close());
         page.render()
     }
 
-    /// Logs the reason when a collector begins to fail, and when it has recovered.
+    /// Reports a collector as long as it fails, and logs when it has recovered.
     fn tell(&self, collector: &'static str, outcome: anyhow::Result<()>) {
         let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
         let server = self.server.as_str();
         match (collector, outcome) {
-            ("connection", Err(error)) if failing.insert(collector) => {
-                let error = format!("{error:#}");
-                tracing::warn!(server, error, "the MySQL server cannot be read");
-            }
-            (_, Err(error)) if failing.insert(collector) => {
-                let error = format!("{error:#}");
-                tracing::warn!(server, collector, error, "a collector fails");
-            }
             (_, Err(error)) => {
-                let error = format!("{error:#}");
-                tracing::debug!(server, collector, error, "a collector still fails");
+                let fault = if collector == "connection" { &SERVER_FAILS } else { &COLLECTOR_FAILS };
+                failing
+                    .entry(collector)
+                    .or_default()
+                    .raise(fault, format_args!("{server}, {collector}: {error:#}"));
             }
-            ("connection", Ok(())) if failing.remove(collector) => {
+            ("connection", Ok(())) if failing.remove(collector).is_some() => {
                 tracing::info!(server, "the MySQL server can be read again");
             }
-            (_, Ok(())) if failing.remove(collector) => {
+            (_, Ok(())) if failing.remove(collector).is_some() => {
                 tracing::info!(server, collector, "a collector succeeds again");
             }
             (_, Ok(())) => {}

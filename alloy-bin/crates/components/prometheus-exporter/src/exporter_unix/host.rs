@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use super::arguments::Arguments;
 pub(super) use crate::metric::{Metric, counter, gauge, scaled};
+use alloy_component::Condition;
 use alloy_formats::telemetry::Page;
 
 /// The settings of the exporter, and its state between two scrapes.
@@ -21,7 +22,7 @@ pub(super) struct Host {
     /// Mount points that do not respond.
     pub(super) stuck: Arc<Mutex<BTreeSet<String>>>,
     /// The collectors that failed in the last scrape.
-    pub(super) failing: Mutex<BTreeSet<&'static str>>,
+    pub(super) failing: Mutex<BTreeMap<&'static str, Condition>>,
 }
 
 impl Host {

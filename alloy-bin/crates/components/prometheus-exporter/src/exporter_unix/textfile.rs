@@ -7,26 +7,36 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::host::{Host, gauge};
-use alloy_component::Target;
 use alloy_component::files::{Glob, find};
+use alloy_component::{Fault, Target, set_fault};
 use alloy_formats::telemetry::{MetricType, Page};
 use alloy_formats::{Item, Statement, TextFormat, parse_text};
 
+const LEFT_OUT: Fault = Fault::error(
+    "File unreadable",
+    "a file with metrics is left out",
+    "Correct the file, or let the agent's user read it.",
+);
+
 pub(super) fn textfile(host: &Host, page: &mut Page) -> io::Result<()> {
     let mtime = gauge("node_textfile_mtime_seconds", "Unix time at which the file was last changed.");
-    let mut is_wrong = false;
+    let (mut is_wrong, mut left_out) = (false, None);
     if let Some(directory) = &host.arguments.textfile_directory {
         for path in paths(directory, &mut is_wrong) {
             let name = path.to_string_lossy();
             match take(&path, page) {
                 Ok(changed) => mtime.put(page, &[("file", &name)], changed),
                 Err(error) => {
-                    tracing::debug!(file = %name, %error, "a file with metrics is left out");
+                    left_out = Some(format!("{name}: {error:#}"));
                     is_wrong = true;
                 }
             }
         }
     }
+    let folder = || {
+        host.arguments.textfile_directory.as_ref().map(|folder| format!("cannot read the folder {folder}"))
+    };
+    set_fault(&LEFT_OUT, left_out.or_else(folder).filter(|_| is_wrong));
     gauge("node_textfile_scrape_error", "1 if a file was left out because of an error.").put(
         page,
         &[],

@@ -88,7 +88,7 @@ impl Discover for File {
 
     async fn look(&self, arguments: &Arc<Arguments>) -> Looked {
         let (arguments, seen) = (arguments.clone(), self.seen.clone());
-        let looked = tokio::task::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
+        let looked = alloy_component::spawn_blocking(move || look(&arguments, &mut lock(&seen))).await;
         looked.unwrap_or_default()
     }
 
@@ -121,7 +121,7 @@ fn look(arguments: &Arguments, seen: &mut Seen) -> Looked {
     }
     let before = std::mem::take(&mut seen.files);
     let mut looked = Looked::new();
-    for path in arguments.files.iter().flat_map(Pattern::files) {
+    for path in Pattern::search(&arguments.files).into_iter().flatten() {
         let read = read(&path, before.get(&path).filter(|_| !everything));
         let outcome = match &read {
             Ok((_, None)) => Outcome::Unchanged,

@@ -51,13 +51,13 @@ pub fn find_changed(
         })
     };
     let mut hasher = XxHash64::with_seed(0);
-    let files = |Glob { target, pattern }: &Glob| {
-        let mut paths = pattern.files();
+    let recent = |(Glob { target, .. }, mut paths): (&Glob, Vec<PathBuf>)| {
         paths.retain(|path| !is_old(path));
         (&target.0, &paths).hash(&mut hasher);
         paths
     };
-    let paths: Vec<Vec<PathBuf>> = globs.iter().map(files).collect();
+    let paths = Pattern::search(globs.iter().map(|glob| &glob.pattern));
+    let paths: Vec<Vec<PathBuf>> = globs.iter().zip(paths).map(recent).collect();
     let fingerprint = hasher.finish();
     let mut found = BTreeSet::new();
     if before == Some(fingerprint) {

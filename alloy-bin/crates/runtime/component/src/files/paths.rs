@@ -1,21 +1,34 @@
 //! Globs for paths: `*`, `?`, `[a-z]`, `{a,b}` and `**`. The search enters only folders that can
 //! hold a match.
 
-use std::collections::{BTreeSet, HashSet};
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use regex::Regex;
 
 use super::name_glob::compile;
+use alloy_system::{Fault, set_fault};
 
 /// The most alternatives of one pattern. Braces multiply, and more than this are a mistake.
 const ALTERNATIVES_MAX: usize = 1024;
 
+const UNREADABLE: Fault = Fault::error(
+    "Folder unreadable",
+    "cannot search a folder, so its files are not read",
+    "Let the agent's user read the folder, or leave it out of the glob.",
+);
+const NO_MATCH: Fault = Fault::notice(
+    "No files",
+    "a glob matches no file",
+    "Check the path and the mounts, unless the files come later.",
+);
+
 /// A compiled glob, together with the glob of paths to leave out.
 #[derive(Debug, Clone)]
 pub struct Pattern {
+    text: String,
     alternatives: Vec<Vec<Part>>,
     exclude: Vec<Vec<Part>>,
 }
@@ -50,12 +63,39 @@ impl Pattern {
     /// See [`PatternError`].
     pub fn new(pattern: &str, exclude: &str) -> Result<Self, PatternError> {
         let exclude = if exclude.is_empty() { Vec::new() } else { alternatives(exclude)? };
-        Ok(Pattern { alternatives: alternatives(pattern)?, exclude })
+        Ok(Pattern { text: pattern.to_owned(), alternatives: alternatives(pattern)?, exclude })
     }
 
     /// Returns the files that match now, sorted and without duplicates. Folders that cannot be read
     /// are treated as empty. Blocks.
     pub fn files(&self) -> Vec<PathBuf> {
+        self.walk().found
+    }
+
+    /// Returns the [files](Pattern::files) of each of a component's patterns. Folders that cannot be read and patterns
+    /// without a file are problems of the component until its next search. Blocks.
+    pub fn search<'a>(patterns: impl IntoIterator<Item = &'a Pattern>) -> Vec<Vec<PathBuf>> {
+        let (mut files, mut unreadable, mut unmatched) = (Vec::new(), Vec::new(), Vec::new());
+        for pattern in patterns {
+            let walk = pattern.walk();
+            if walk.found.is_empty() && walk.unreadable.is_empty() {
+                unmatched.push(pattern.text.clone());
+            }
+            unreadable
+                .extend(walk.unreadable.iter().map(|(path, error)| format!("{}: {error}", path.display())));
+            files.push(walk.found);
+        }
+        let summary = |all: Vec<String>| match &all[..] {
+            [] => None,
+            [only] => Some(only.clone()),
+            [first, others @ ..] => Some(format!("{first}; and {} more", others.len())),
+        };
+        set_fault(&UNREADABLE, summary(unreadable));
+        set_fault(&NO_MATCH, summary(unmatched));
+        files
+    }
+
+    fn walk(&self) -> Walk {
         let mut walk = Walk::default();
         for parts in &self.alternatives {
             walk.go(PathBuf::from("/"), parts);
@@ -65,11 +105,11 @@ impl Pattern {
             }
             walk.visited.clear();
         }
-        let mut found = walk.found;
-        found.sort();
-        found.dedup();
-        found.retain(|path| !self.excludes(path));
-        found
+        walk.found.sort();
+        walk.found.dedup();
+        walk.found.retain(|path| !self.excludes(path));
+        walk.unreadable.retain(|path, _| !self.excludes(path) && !self.excludes(&path.join("*")));
+        walk
     }
 
     fn excludes(&self, path: &Path) -> bool {
@@ -128,6 +168,7 @@ fn matches(parts: &[Part], names: &[impl AsRef<str>]) -> bool {
 #[derive(Default)]
 struct Walk {
     found: Vec<PathBuf>,
+    unreadable: BTreeMap<PathBuf, io::Error>,
     /// Visited folders below a `**` (device, inode), with the number of parts that were left there.
     /// None is entered twice, so that links cannot form a loop.
     visited: HashSet<(u64, u64, usize)>,
@@ -146,10 +187,12 @@ impl Walk {
             }
         }
         match parts[literals..].split_first() {
-            None if !folder.is_dir() && fs::symlink_metadata(&folder).is_ok() => self.found.push(folder),
+            None if !folder.is_dir() && self.checked(&folder, fs::symlink_metadata(&folder)).is_some() => {
+                self.found.push(folder);
+            }
             Some((Part::AnyFolders, _)) => self.go_below(&folder, &parts[literals..]),
             Some((Part::Glob(glob), rest)) => {
-                for (path, kind) in entries(&folder) {
+                for (path, kind) in self.entries(&folder) {
                     let is_match =
                         path.file_name().is_some_and(|name| glob.is_match(&name.to_string_lossy()));
                     if !is_match {
@@ -168,18 +211,34 @@ impl Walk {
 
     /// Does the same as [`Walk::go`] for parts that begin with `**`.
     fn go_below(&mut self, folder: &Path, parts: &[Part]) {
-        let Ok(metadata) = fs::metadata(folder) else { return };
+        let Some(metadata) = self.checked(folder, fs::metadata(folder)) else { return };
         if !self.visited.insert((metadata.dev(), metadata.ino(), parts.len())) {
             return;
         }
         self.go(folder.to_owned(), &parts[1..]);
-        for (path, kind) in entries(folder) {
+        for (path, kind) in self.entries(folder) {
             if kind.is_dir() {
                 self.go_below(&path, parts);
             } else if kind.is_symlink() && path.is_dir() && !leads_up(&path) {
                 self.links.insert((parts.len(), path));
             }
         }
+    }
+
+    fn entries(&mut self, folder: &Path) -> Vec<(PathBuf, fs::FileType)> {
+        let entries = self.checked(folder, fs::read_dir(folder)).into_iter().flatten();
+        let with_type = |entry: fs::DirEntry| Ok((entry.path(), entry.file_type()?));
+        entries.filter_map(|entry| self.checked(folder, entry.and_then(with_type))).collect()
+    }
+
+    /// Keeps the error of an operation on a path, unless it only means that nothing is there.
+    fn checked<T>(&mut self, path: &Path, result: io::Result<T>) -> Option<T> {
+        let keep = |error: io::Error| {
+            if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+                self.unreadable.insert(path.to_owned(), error);
+            }
+        };
+        result.map_err(keep).ok()
     }
 }
 
@@ -188,11 +247,6 @@ impl Walk {
 fn leads_up(link: &Path) -> bool {
     let folder = link.parent().map(fs::canonicalize);
     matches!((fs::canonicalize(link), folder), (Ok(target), Some(Ok(folder))) if folder.starts_with(&target))
-}
-
-fn entries(folder: &Path) -> impl Iterator<Item = (PathBuf, fs::FileType)> + use<> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter_map(|entry| Some((entry.path(), entry.file_type().ok()?)))
 }
 
 /// Expands a pattern with braces to all patterns without braces. Braces may contain `/` and other braces.
@@ -268,6 +322,22 @@ fn special(pattern: &str) -> impl Iterator<Item = (usize, u8)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_search_reports_what_it_cannot_read_and_what_matches_nothing() {
+        let (folder, account) = (tempfile::tempdir().unwrap(), alloy_system::Account::default());
+        let titles = |glob: &str| {
+            let pattern = Pattern::new(&format!("{}/{glob}", folder.path().display()), "").unwrap();
+            account.enter(|| Pattern::search([&pattern]));
+            account.problems().iter().map(|problem| problem.title).collect::<Vec<_>>()
+        };
+        // Not even root can read a link that leads to itself.
+        std::os::unix::fs::symlink("loop", folder.path().join("loop")).unwrap();
+        fs::write(folder.path().join("a.log"), "").unwrap();
+        assert_eq!(titles("*/*.log"), ["Folder unreadable"]);
+        assert_eq!(titles("missing/*.log"), ["No files"]);
+        assert_eq!(titles("*.log"), [""; 0]);
+    }
 
     #[test]
     fn globs_find_what_people_expect() {

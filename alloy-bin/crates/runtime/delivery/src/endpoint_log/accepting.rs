@@ -8,8 +8,10 @@ use alloy_wal::{Limit, Position, Wal};
 
 use super::{EndpointLog, now_ms};
 use crate::keeper::Round;
+use crate::ledger::{LOG_FULL, LOG_FULL_LOST, Ledger};
 use crate::metrics::add;
 use crate::{Error, Piece, WhenFull};
+use alloy_component::Attempt;
 
 /// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
 /// accepts data in turns.
@@ -31,7 +33,8 @@ impl EndpointLog {
             let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
             let accepted = async {
                 let (end, round) = self.append(group)?;
-                self.written(end, &round).await
+                let mut staged = Staged { ledger: &self.ledger, items: items(group) };
+                self.written(end, &round).await.inspect_err(|_| staged.items = 0)
             };
             if let Err(error) = accepted.await {
                 self.refused(items(rest), &error);
@@ -58,6 +61,7 @@ impl EndpointLog {
         for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
             self.written(*end, round).await?;
             add(&self.figures.accepted_items, piece.items.into());
+            self.ledger.store(piece.items.into());
         }
         Ok(())
     }
@@ -96,22 +100,17 @@ impl EndpointLog {
         !is_full && self.keeper.trouble().is_none()
     }
 
-    /// Counts the refused items, and logs this only from time to time: a full log refuses and
-    /// accepts data in turns, for hours. Errors of the disk are logged by the keeper.
+    /// Counts the refused items. They are lost if nobody offers them again.
     pub(crate) fn refused(&self, items: u64, error: &Error) {
         add(&self.figures.refused_items, items);
         *self.released_at_refusal.lock().expect("no code panics while holding it") =
             Some(self.wal.watermarks().released);
         self.refusal
             .send_if_modified(|refusal| refusal.replace((Instant::now(), error.to_string())).is_none());
-        if self.keeper.trouble().is_none() && self.refusal_said.is_due() {
-            let refused_items = self.figures.refused_items.load(Ordering::Relaxed);
-            tracing::warn!(
-                endpoint = self.keeper.endpoint(),
-                reason = %error,
-                refused_items,
-                "the log refuses data"
-            );
+        // If the log is closed, the component's successor gets the batch.
+        if !self.is_closed() {
+            let is_lost = self.is_optional() || Attempt::current() == Attempt::Last;
+            self.ledger.turn_away(if is_lost { &LOG_FULL_LOST } else { &LOG_FULL }, items, error);
         }
     }
 
@@ -154,6 +153,18 @@ impl EndpointLog {
         };
         // This check comes last: after a withdrawal, the positions may belong to other records.
         round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
+    }
+}
+
+/// Enters items in the ledger when it is dropped: staged records are written even if their sender stops waiting.
+struct Staged<'a> {
+    ledger: &'a Ledger,
+    items: u64,
+}
+
+impl Drop for Staged<'_> {
+    fn drop(&mut self) {
+        self.ledger.store(self.items);
     }
 }
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use alloy_wal::{GapReason, Item, Position, Read, Record, Wal};
 
 use super::EndpointLog;
+use crate::Piece;
 use crate::bases::{COMPLETE_BYTES, Limits};
 use crate::keeper::Round;
-use crate::metrics::add;
 use crate::record::Refers;
-use crate::{Piece, Rejection};
 
 impl EndpointLog {
     /// Stages the pieces as records, and returns their positions.
@@ -99,7 +98,8 @@ impl EndpointLog {
         let base = match self.complete_piece(base).await {
             Err(GapReason::Dropped) => {
                 // The age limit keeps a base for longer than the records that refer to it.
-                add(&self.figures.expired_items, piece.items.into());
+                self.ledger.read(piece.items.into());
+                self.expired(piece.items.into());
                 self.acknowledge(record.position);
                 return None;
             }
@@ -142,12 +142,5 @@ impl EndpointLog {
                 None => {}
             }
         }
-    }
-
-    /// Drops a record that cannot be decoded.
-    pub(in super::super) fn undecodable(&self, position: Position, items: u64, why: &str) {
-        tracing::error!(endpoint = self.keeper.endpoint(), position, items, "{why}");
-        self.figures.rejected(items, Rejection::Other);
-        self.acknowledge(position);
     }
 }

@@ -130,7 +130,8 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
     let mut world = World::new().await;
     world.options.log.segment_bytes = 64 << 10;
     world.options.log.max_bytes = Some(320 << 10);
-    let outbox = world.open().await;
+    // Each account limits its own lines, and other tests share that of the agent.
+    let outbox = alloy_system::Account::default().scope(world.open()).await;
     let said = CapturedLog::default();
     let writer = said.clone();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();

@@ -12,6 +12,13 @@ use alloy_component::{Component, Context, ExportType, Fanout, LogsReceiver, Regi
 use alloy_config::syntax::ast::Block;
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream, Page, write_metrics};
+use alloy_system::{Account, Reason, discard};
+
+const NO_ROOM: Reason = Reason::lost(
+    "buffer_full",
+    "lines of the agent's log were not forwarded",
+    "Repair the receivers of `write_to`. The lines are on standard error.",
+);
 
 /// The interval at which the lines are sent.
 const PACE: Duration = Duration::from_millis(500);
@@ -89,6 +96,11 @@ pub(crate) struct Forwarding {
 
 impl Forwarding {
     async fn send(&self, stop: &CancellationToken) {
+        // Discarding logs a line, so it cannot be done while a line is written.
+        let dropped = waiting().dropped.saturating_sub(Account::current().count(&NO_ROOM));
+        if dropped > 0 {
+            discard(&NO_ROOM, dropped, "");
+        }
         let entries = {
             let mut waiting = waiting();
             waiting.bytes = 0;

@@ -10,7 +10,9 @@ use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, time::FormatTime};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::listing::UNLISTED;
 use super::{Format, REPEATS};
+use alloy_system::Account;
 
 /// The writer of lines. Its clones share the format, which may change at any time.
 #[derive(Clone)]
@@ -50,6 +52,10 @@ where
         line.add("ts", &time);
         line.add("level", level_name(*event.metadata().level()));
         event.record(&mut line);
+        let account = Account::current();
+        if !account.id().is_empty() && event.metadata().fields().field("component_id").is_none() {
+            line.add("component_id", account.id());
+        }
         writeln!(writer, "{}", line.finish())
     }
 }
@@ -129,7 +135,9 @@ impl Visit for Line {
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.add_plain(field, value);
+        if field.name() != UNLISTED {
+            self.add_plain(field, value);
+        }
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {

@@ -43,7 +43,12 @@ impl Repeats {
         // Release the lock first, because the following log lines are counted here too.
         let said = std::mem::take(&mut *self.0.lock().expect("no code panics while holding it"));
         for RecentLines { times, message } in said.into_values().filter(|said| said.times > BURST) {
-            tracing::warn!(left_out = times - BURST, said = message, "the same was said too often");
+            tracing::warn!(
+                problem = false,
+                left_out = times - BURST,
+                said = message,
+                "the same was said too often"
+            );
         }
     }
 }

@@ -13,6 +13,13 @@ use super::options::AwsOptions;
 use super::servers::Servers;
 use super::signature::sign;
 use super::sources::{Session, Variables, find};
+use alloy_system::{Fault, report};
+
+const NOT_RENEWED: Fault = Fault::warning(
+    "Credentials unusable",
+    "cannot renew the keys for AWS, keeping the last ones",
+    "Correct the role or the source of the keys before the last ones expire.",
+);
 
 /// The wait after a failure, during which all requests fail: every lane of an endpoint asks.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -99,15 +106,11 @@ impl Signer {
                 Ok(session)
             }
             Err(error) => {
-                let is_new = state.failed.is_none();
                 state.failed = Some((Instant::now(), format!("{error:#}")));
                 // Keys are renewed before they expire. If they have expired, the endpoint refuses them.
                 match &state.session {
                     Some((_, session)) => {
-                        if is_new {
-                            let error = format!("{error:#}");
-                            tracing::warn!(error, "cannot renew the keys for AWS, keeping the last ones");
-                        }
+                        report(&NOT_RENEWED, error);
                         Ok(session.clone())
                     }
                     None => Err(error),

@@ -113,7 +113,7 @@ impl Task {
         if let Some(deadline) = self.ownership.leave_deadline() {
             let Task { ownership, saved, messages, .. } = self;
             let answering = answer_while_leaving(ownership, shard.core.component.clone(), saved, messages);
-            tokio::spawn(tokio::time::timeout_at(deadline + LAST_SAVE_MAX, answering));
+            alloy_system::spawn(tokio::time::timeout_at(deadline + LAST_SAVE_MAX, answering));
         }
     }
 

@@ -112,10 +112,10 @@ async fn look_with(resolver: anyhow::Result<TokioResolver>, arguments: &Arc<Argu
             looked.extend(running.join_next().await.and_then(Result::ok));
         }
         let (resolver, arguments, name) = (resolver.clone(), arguments.clone(), name.clone());
-        running.spawn(async move {
+        running.spawn(alloy_component::inherit(async move {
             let outcome = lookup(&resolver, &arguments, &name).await;
             (name, outcome)
-        });
+        }));
     }
     while let Some(done) = running.join_next().await {
         looked.extend(done.ok());

@@ -54,7 +54,9 @@ impl Listing {
                 tokio::time::sleep(interval).await;
             }
         };
-        tokio::spawn(async move { stopped.run_until_cancelled(polling).await.unwrap_or(()) });
+        alloy_component::spawn(alloy_component::essential(async move {
+            stopped.run_until_cancelled(polling).await.unwrap_or(())
+        }));
         Listing { contents, _polling: stop.drop_guard() }
     }
 

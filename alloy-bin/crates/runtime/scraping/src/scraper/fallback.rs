@@ -113,7 +113,9 @@ impl<'a> Fallback<'a> {
                 continue;
             };
             let (settings, fetcher) = (way.settings.clone(), way.fetcher.clone());
-            self.tries.spawn(async move { (key, crate::can_scrape(spec, settings, fetcher).await) });
+            self.tries.spawn(alloy_component::inherit(async move {
+                (key, crate::can_scrape(spec, settings, fetcher).await)
+            }));
         }
     }
 

@@ -4,22 +4,20 @@ use std::sync::Arc;
 
 use axum::extract::State as Extract;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::html;
 
-use super::super::problems::{self, Problem};
+use super::super::problems;
 use super::super::routes::State;
 use super::drawing;
 use super::page::{framed, state_word, tile};
-use alloy_ownership::Plan;
 
 /// The number of changes that are shown.
 const CHANGES_MAX: usize = 50;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let peers = state.ownership.peers();
-    // The simulation of an empty plan returns the current distribution.
-    let shares = state.ownership.simulate(&Plan::default());
-    let (keys, shares) = shares.map(|simulated| (simulated.keys, simulated.members)).unwrap_or_default();
+    let distribution = state.ownership.distribution();
+    let (keys, shares) = distribution.as_ref().map(|now| (now.keys, &now.members[..])).unwrap_or_default();
     let of = |name: &str| shares.iter().find(|share| share.name == name).map_or(0, |share| share.before);
     let active: Vec<_> = peers.iter().filter(|peer| peer.phase == "active").collect();
     let drift = peers.iter().filter(|peer| peer.configuration_differs).count();
@@ -39,7 +37,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
             (tile(&unhealthy.to_string(), "components unhealthy here", class(unhealthy > 0)))
         }
         h2 { "What is wrong now" }
-        (wrong(&problems::list(&state).await))
+        (super::problems::of_cluster(&problems::of_cluster(&state).await))
         h2 { "Members" }
         div .scroll tabindex="0" role="region" aria-label="Members" {
             table {
@@ -89,23 +87,4 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
     };
     framed(&state, "/", "Overview", &body)
-}
-
-fn wrong(problems: &[Problem]) -> Markup {
-    if problems.is_empty() {
-        return html! { p { (state_word("Nothing is wrong", "good")) } };
-    }
-    let class = |severity: &str| if severity == "error" { "bad" } else { "warn" };
-    html! {
-        ul .problems {
-            @for Problem { severity, title, detail, advice, page } in problems {
-                li .(class(severity)) {
-                    (state_word(title, class(severity))) " "
-                    span .text { (detail) }
-                    br; span .faint { (advice) }
-                    @if let Some(page) = page { " " a href=(page) aria-label={ "Details: " (title) } { "Details" } }
-                }
-            }
-        }
-    }
 }

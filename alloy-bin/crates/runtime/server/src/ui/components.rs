@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use super::super::components::Component;
 use super::super::routes::State;
-use super::drawing::{self, path_of};
+use super::drawing::path_of;
 use super::page::{framed, nothing, state_word};
-use super::relabeled;
+use super::{graph, problems, relabeled};
 
 /// The elements of a list that a page shows; the API returns all.
 const ELEMENTS_MAX: usize = 20;
@@ -20,7 +20,7 @@ const ELEMENTS_MAX: usize = 20;
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let components = state.components.list();
     let body = html! {
-        (drawing::graph(&components))
+        (graph::graph(&components, &state.components.accounts()))
         h2 { "All components" }
         div .scroll tabindex="0" role="region" aria-label="Components" {
             table {
@@ -57,7 +57,9 @@ pub(super) async fn details(
         return nothing(&state, "/components", "There is no such component. A reload may have removed it.");
     };
     let component = &details.component;
+    let account = state.components.accounts().into_iter().find(|account| **account.id() == *id);
     let body = html! {
+        (problems::of_accounts(&account))
         dl {
             dt { "Health" } dd { (health(component)) }
             dt { "Defined at" } dd .mono { (component.position) }
@@ -65,6 +67,7 @@ pub(super) async fn details(
             dt { "Referred to by" } dd { @for id in &component.referenced_by { (link(id)) " " } }
         }
         p { a href={ "/debug/" (path_of(&id)) } { "Live debugging" } }
+        @if let Some(account) = &account { (problems::balance(account)) }
         (relabeled::list(&state, &id, &which.search))
         h2 { "Arguments" }
         (listing(&details.arguments))

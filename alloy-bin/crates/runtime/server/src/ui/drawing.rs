@@ -1,11 +1,7 @@
-//! SVG drawings: bars, the graph of components, lines over time. Each has a text alternative for
-//! screen readers.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! SVG drawings: bars, and lines over time. Each has a text alternative for screen readers.
 
 use maud::{Markup, html};
 
-use super::super::components::Component;
 use alloy_http::escape;
 
 const WIDTH: usize = 540;
@@ -33,60 +29,6 @@ pub(super) fn bars(rows: &[(String, usize, f64)]) -> Markup {
     }
 }
 
-/// Draws the components in columns, so that data flows from left to right.
-pub(super) fn graph(components: &[Component]) -> Markup {
-    const BOX: (usize, usize) = (210, 40);
-    const STEP: (usize, usize) = (260, 56);
-    let takers: BTreeSet<String> =
-        components.iter().filter(|component| component.takes_data).map(Component::id).collect();
-    let mut edges = Vec::new();
-    for component in components {
-        for other in &component.references_to {
-            let (this, other) = (component.id(), other.clone());
-            edges.push(if takers.contains(&other) { (this, other) } else { (other, this) });
-        }
-    }
-    let mut columns: BTreeMap<String, usize> =
-        components.iter().map(|component| (component.id(), 0)).collect();
-    // The longest path has at most as many steps as there are components.
-    for _ in components {
-        for (from, to) in &edges {
-            let behind = columns.get(from).map_or(0, |column| column + 1);
-            columns.entry(to.clone()).and_modify(|column| *column = behind.max(*column));
-        }
-    }
-    let mut used: BTreeMap<usize, usize> = BTreeMap::new();
-    let mut places: BTreeMap<String, (usize, usize)> = BTreeMap::new();
-    for component in components {
-        let column = columns[&component.id()];
-        let row = used.entry(column).or_default();
-        places.insert(component.id(), (column * STEP.0, *row * STEP.1));
-        *row += 1;
-    }
-    let width = columns.values().max().map_or(0, |last| last * STEP.0 + BOX.0) + 2;
-    let height = used.values().max().map_or(0, |rows| rows * STEP.1);
-    html! {
-        div .scroll tabindex="0" role="region" aria-label="Graph of the components" {
-            svg viewBox={ "-1 -1 " (width) " " (height + 2) } width=(width) height=(height) role="group"
-                aria-label="The table below says the same" {
-                @for (from, to) in edges.iter().filter_map(|(from, to)| Some((places.get(from)?, places.get(to)?))) {
-                    @let (x1, y1, x2, y2) = (from.0 + BOX.0, from.1 + BOX.1 / 2, to.0, to.1 + BOX.1 / 2);
-                    path .edge d={ "M" (x1) " " (y1) " C" (x1 + 25) " " (y1) " " (x2.saturating_sub(25)) " " (y2) " " (x2) " " (y2) } {}
-                }
-                @for component in components {
-                    @let (x, y) = places[&component.id()];
-                    a href={ "/component/" (path_of(&component.id())) } {
-                        title { (component.id()) }
-                        rect .box .bad[component.trouble.is_some()] x=(x) y=(y) width=(BOX.0) height=(BOX.1) rx="5" {}
-                        text x=(x + 8) y=(y + 17) { (shortened(&component.name, 28)) }
-                        text x=(x + 8) y=(y + 33) { (shortened(&component.label, 28)) @if component.trouble.is_some() { " (unhealthy)" } }
-                    }
-                }
-            }
-        }
-    }
-}
-
 /// Converts an id to a part of a URL, without escaping its slashes.
 pub(super) fn path_of(id: &str) -> String {
     id.split('/').map(escape).collect::<Vec<_>>().join("/")
@@ -109,7 +51,8 @@ pub(super) fn line(points: &[f64], description: &str) -> Markup {
     }
 }
 
-fn shortened(text: &str, most: usize) -> String {
+/// Cuts a text to this number of characters.
+pub(super) fn shortened(text: &str, most: usize) -> String {
     match text.chars().count() > most {
         true => text.chars().take(most - 1).chain(['\u{2026}']).collect(),
         false => text.to_owned(),

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 use super::super::routes::State;
 use super::page::{bytes, duration, framed};
 use super::{drawing, page::state_word};
+use alloy_system::Flow;
 
 pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let figures = state.figures();
@@ -32,7 +33,10 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
     let problems: Vec<_> = problems
         .filter(|(id, _)| logs.iter().any(|(labels, _)| labels.contains(&format!("component_id={id:?}"))))
         .collect();
+    let mut sinks = state.components.accounts();
+    sinks.retain(|account| matches!(account.flow(), Flow::Stores | Flow::FiltersAndStores));
     let body = html! {
+        (super::problems::of_accounts(&sinks))
         @if logs.is_empty() { p .faint { "No component sends data to an endpoint." } }
         @if !problems.is_empty() {
             ul .problems { @for (id, problem) in &problems { li { span .mono { (id) } ": " span .text { (problem) } } } }
@@ -115,7 +119,8 @@ fn refusal(refusals: &BTreeMap<String, f64>, labels: &str) -> Option<&'static st
 
 /// Formats `{a="b",c="d"}` as `b, d`.
 fn label_values(labels: &str) -> String {
-    let values: Vec<&str> = labels.split('"').skip(1).step_by(2).filter(|value| *value != "/").collect();
+    let values: Vec<&str> =
+        labels.split('"').skip(1).step_by(2).filter(|value| !matches!(*value, "" | "/")).collect();
     values.join(", ")
 }
 

@@ -5,12 +5,14 @@
 //! | --- | --- |
 //! | `page.rs` | the frame around each page, headers, small elements that all pages use |
 //! | `cluster.rs` | `/`: members, distribution of keys, latest changes |
+//! | `problems.rs` | lists of problems, and the balance of a component |
 //! | `targets.rs` | `/targets`: the scrape targets of the cluster with their labels and states |
 //! | `ownership.rs` | `/ownership`: the owner of each key, the key's state, the reasons for its owner |
 //! | `components.rs` | `/components`: the running components and their arguments |
-//! | `relabeled.rs` | on the page of a component that relabels targets: the effect of each rule |
+//! | `relabeled.rs` | the effect of each rule, on the pages of a target and of a component that relabels targets |
 //! | `tail.rs` | `/debug/ID`: live view of the data that a component receives |
-//! | `drawing.rs` | drawings: bars, the graph of components, lines over time |
+//! | `drawing.rs` | drawings: bars, lines over time |
+//! | `graph.rs` | the graph of components, with rates and losses |
 //! | `logs.rs` | `/logs`: the data on disk for each endpoint |
 //! | `lag.rs` | the lag of each log during the last hour |
 //! | `style.css`, `script.js` | sent unchanged |
@@ -21,10 +23,12 @@
 mod cluster;
 mod components;
 mod drawing;
+mod graph;
 mod lag;
 mod logs;
 mod ownership;
 mod page;
+mod problems;
 mod relabeled;
 mod tail;
 mod targets;

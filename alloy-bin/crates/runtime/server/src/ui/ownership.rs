@@ -140,6 +140,7 @@ pub(super) async fn explained(Extract(state): Extract<Arc<State>>, Path(key): Pa
                 @if let Some(labels) = state.ownership.labels(owned) { dt { "Labels" } dd .mono { (labels_of(&labels)) } }
                 dt { "This node" } dd { (owned.here) " for " (duration(owned.here_seconds)) }
             }
+            (super::relabeled::of_target(&state, owned))
             h2 { "Why " (owned.owner.as_deref().unwrap_or("nobody")) " owns it" }
             ul { @for reason in &explained.because { li { (reason) } } }
             @if !explained.ranking.is_empty() {

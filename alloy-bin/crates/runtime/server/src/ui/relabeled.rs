@@ -1,11 +1,13 @@
-//! The targets that a component relabels, with the effect of each rule. A part of `/component/ID`.
+//! The effect of each rule on targets: a part of `/component/ID`, and of the page of a target.
 
 use maud::{Markup, html};
 
+use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{matches, words_of};
 use super::page::state_word;
-use alloy_relabel::{Explained, Labels, Step};
+use alloy_ownership::Owned;
+use alloy_relabel::{Explained, LabelSet, Labels, Rules, Step};
 
 /// The most targets that are shown; the search finds the others.
 const ROWS: usize = 100;
@@ -40,6 +42,51 @@ pub(super) fn list(state: &State, id: &str, search: &str) -> Markup {
     }
 }
 
+/// Renders the labels that discovery has found for a target, and what each rule has done to them.
+pub(super) fn of_target(state: &State, owned: &Owned) -> Markup {
+    let key = u64::from_str_radix(&owned.key, 16).ok();
+    let Some(given) = key.and_then(|key| state.components.target(&owned.component, key)) else {
+        return Markup::default();
+    };
+    let (mut labels, mut stages) = (given.target().0, Vec::new());
+    // Each component comes after those that it refers to, so this goes from the scrape back to the discovery.
+    let mut earlier = vec![owned.component.clone()];
+    for component in state.components.list().into_iter().rev() {
+        let id = component.id();
+        if !earlier.contains(&id) {
+            continue;
+        }
+        if let Some((targets, rules)) = state.components.relabeled(&id) {
+            let mut inputs = targets.iter().map(|target| target.target().0);
+            let Some(input) = inputs.find(|input| gives(&rules, input, &labels)) else { continue };
+            stages.push((id, rules.explain(&input)));
+            labels = input;
+            earlier.clear();
+        }
+        earlier.extend(component.references_to);
+    }
+    html! {
+        h2 { "Discovered labels" }
+        p .mono .text { (pairs(&labels)) }
+        @for (id, Explained { steps, .. }) in stages.iter().rev() {
+            h2 { "Rules of " a .mono href=(page_of(id)) { (id) } }
+            @if steps.is_empty() { p .faint { "No rule has changed this target." } }
+            @else { ol .text { @for step in steps { li value=(step.number) { (effect(step)) } } } }
+        }
+    }
+}
+
+/// True if the rules turn `input` into `output`.
+fn gives(rules: &Rules, input: &Labels, output: &Labels) -> bool {
+    let mut labels = LabelSet::new(input.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    if !rules.apply(&mut labels) {
+        return false;
+    }
+    let pairs = labels.into_pairs();
+    pairs.len() == output.len()
+        && pairs.iter().all(|(name, value)| output.get(&**name).is_some_and(|one| **one == **value))
+}
+
 fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
     let name = labels.get("__address__").map_or("(no address)", String::as_str);
     html! {
@@ -49,6 +96,7 @@ fn row(labels: &Labels, Explained { steps, result }: &Explained) -> Markup {
                 @match steps.last() {
                     Some(step) if step.drops => (state_word(&format!("dropped by rule {}", step.number), "bad")),
                     _ if result.is_none() => (state_word("dropped: no label is left", "bad")),
+                    _ if steps.len() == 1 => span .faint { "1 rule changed it" },
                     _ => span .faint { (steps.len()) " rules changed it" },
                 }
             }

@@ -7,6 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::super::problems::page_of;
 use super::super::routes::State;
 use super::super::targets::{Counts, Health, Target, list};
 use super::page::{ago, duration, framed, state_word, tile};
@@ -48,6 +49,9 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Quer
             (tile(&counts.down.to_string(), "down", class(counts.down, "bad")))
             (tile(&counts.unknown.to_string(), "unknown", class(counts.unknown, "warn")))
         }
+        @for (id, count) in state.components.dropped_targets() {
+            p { a href=(page_of(&id)) { (count) " dropped by " span .mono { (id) } } }
+        }
         form method="get" action="/targets" role="search" {
             label { "Search" input type="search" name="search" value=(which.search) placeholder="job=node, or part of a URL"; }
             label { "Health" select name="health" {
@@ -70,7 +74,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>, Query(which): Quer
                 }
             }
         }
-        @if end < total { p { a #more href=(which.link(end)) { "the next of " (total) } } }
+        @if end < total { p { a #more href=(which.link(end)) { "More targets (" (total) " in all)" } } }
     };
     framed(&state, "/targets", "Targets", &body)
 }

@@ -21,11 +21,11 @@ impl Driver {
         if let Some(snapshot) = self.bookmarks.poll_save_following(self.followed.keys().copied(), now_s()) {
             self.saving.append(&mut self.left);
             let (fanout, folder) = (self.fanout.clone(), self.base.storage.clone());
-            self.save = Some(tokio::spawn(async move {
+            self.save = Some(alloy_system::spawn(async move {
                 // IMPORTANT: after a power loss, the saved positions must not be ahead of the
                 // receivers' logs.
                 fanout.durable().await;
-                finished(tokio::task::spawn_blocking(move || snapshot.save(&folder)).await)
+                finished(alloy_system::spawn_blocking(move || snapshot.save(&folder)).await)
             }));
         }
     }

@@ -93,7 +93,7 @@ async fn targets<'a>(
         }
     }
     let find = move || find_changed(&globs, file_match.ignore_older_than, before);
-    let (fingerprint, found) = finished(tokio::task::spawn_blocking(find).await);
+    let (fingerprint, found) = finished(alloy_system::spawn_blocking(find).await);
     *known = Some(fingerprint);
     (before != *known).then(|| Box::new(found.into_iter().map(|target| (target, None))) as Box<_>)
 }
@@ -113,7 +113,7 @@ pub(super) fn legacy(id: &str, arguments: &Arguments, storage: &Path) -> anyhow:
         }
         // The other program may never have run on this machine.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            tracing::warn!(component_id = id, path = %path.display(), "there are no positions to take over");
+            tracing::warn!(problem = false, component_id = id, path = %path.display(), "there are no positions to take over");
             Ok(LegacyPositions::new())
         }
         Err(error) => Err(anyhow::anyhow!(

@@ -27,7 +27,7 @@ impl Driver {
         let source = |key| Some((key, self.targets.get(&key)?.source.clone()));
         let files: Vec<(u64, Source)> = std::mem::take(waiting).into_iter().filter_map(source).collect();
         let readable = files.into_iter().filter(|(_, source)| source.try_read().is_ok());
-        *task = Some(tokio::task::spawn_blocking(move || readable.map(|(key, _)| key).collect()));
+        *task = Some(alloy_system::spawn_blocking(move || readable.map(|(key, _)| key).collect()));
     }
 
     pub(super) fn handle_tried(&mut self, readable: Vec<u64>, turns: &impl Turns) {

@@ -43,7 +43,7 @@ impl Pool {
             let watch = setter.and_then(|setter| setter.set(&path));
             Look { key, seen: disk::look(&path), watch }
         };
-        self.sweep = Some(tokio::task::spawn_blocking(move || due.into_iter().map(look).collect()));
+        self.sweep = Some(alloy_system::spawn_blocking(move || due.into_iter().map(look).collect()));
     }
 
     pub(super) fn handle_sweep(&mut self, looks: Looks) {
@@ -69,7 +69,7 @@ impl Pool {
                 self.make_ready(key);
                 continue;
             }
-            file.error = None;
+            file.error.clear();
             file.watch = file.watch.or(watch.filter(|_| is_watched));
             file.wait = (file.wait * 2).min(poll_max);
             let wait = if file.watch.is_some() { WATCHED_POLL.max(poll_max) } else { file.wait };

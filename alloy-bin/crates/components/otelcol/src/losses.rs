@@ -1,0 +1,14 @@
+//! The reasons for which several components of this crate lose items.
+
+use alloy_component::Reason;
+
+pub(crate) const WRONG_SIGNAL: Reason = Reason::lost(
+    "wrong_signal",
+    "the component was sent a signal that it cannot use",
+    "Remove the component from this signal's list in `output`.",
+);
+pub(crate) const NOT_CONVERTIBLE: Reason = Reason::lost(
+    "not_convertible",
+    "items have no form in the other format",
+    "Change or filter these items before this component, or send them in their own format.",
+);

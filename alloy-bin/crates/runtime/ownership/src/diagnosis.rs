@@ -1,0 +1,234 @@
+//! The data for the list of problems: the reports of all members, and this member's standing in the cluster.
+//!
+//! A question is its number in eight bytes. The answer is that number and the report, which this crate does not read.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant};
+
+use alloy_cluster::{Incoming, NodeName, Phase};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Semaphore, mpsc};
+
+use super::facts::Note;
+use super::history::Change;
+use super::service::{Ownership, Sharing};
+use super::{Plan, Simulation};
+
+/// The channel for questions and reports.
+pub(super) const PROBLEMS: &str = "#problems";
+/// The longest wait for the reports of other members.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The most reports that are written at a time. Further questions get no answer.
+const ANSWERS_MAX: usize = 64;
+/// The time for which waiting is a normal part of a start.
+const START_TIME: Duration = Duration::from_secs(5);
+/// The time for which a member may be alone, as it is while the only other one restarts.
+const ALONE_TIME: Duration = Duration::from_secs(15);
+/// The longest time for which the distribution of keys is reused. It takes milliseconds to calculate.
+const DISTRIBUTION_AGE: Duration = Duration::from_secs(60);
+
+static ANSWERING: Semaphore = Semaphore::const_new(ANSWERS_MAX);
+
+type Reporter = dyn Fn() -> Vec<u8> + Send + Sync;
+type Waiting = HashMap<u64, mpsc::Sender<(NodeName, Bytes)>>;
+/// The view and the number of shared keys.
+type Basis = ((u64, u64), usize);
+
+#[derive(Default)]
+pub(super) struct Diagnosis {
+    reporter: OnceLock<Arc<Reporter>>,
+    asked: AtomicU64,
+    waiting: Mutex<Waiting>,
+    distribution: Mutex<Option<(Basis, Instant, Arc<Simulation>)>>,
+}
+
+/// A reason why this member does not work as a part of its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Standing {
+    /// These components have `clustering` enabled, and the agent is in no cluster.
+    NoCluster(Vec<String>),
+    /// The member waits for others: the numbers of those that are there, and of those that are wanted.
+    TooFew(usize, usize),
+    /// The member finds no other one. The text says what was tried.
+    CannotJoin(String),
+    /// The other members have left in order.
+    LeftAlone,
+}
+
+/// The targets that a member has scraped.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TargetCounts {
+    /// The number of these targets.
+    pub all: usize,
+    /// The number of those whose last scrape has failed.
+    pub down: usize,
+    /// One of the latter, with its error.
+    pub example: String,
+}
+
+impl Ownership {
+    /// Sets the function that writes this member's report for other members. Only the first call counts.
+    pub fn set_reporter(&self, report: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
+        self.diagnosis().reporter.get_or_init(|| Arc::new(report));
+    }
+
+    /// Asks the other members for their reports. `None` stands for an active member that does not answer. Members
+    /// that leave are left out, because they stop their work on purpose.
+    pub async fn reports(&self) -> Vec<(String, Option<Bytes>)> {
+        let Some(peers) = self.network() else { return Vec::new() };
+        let (view, me) = (self.membership().view(), self.membership().me());
+        let others =
+            view.members().iter().filter(|member| member.node.name != *me && member.phase != Phase::Leaving);
+        let others: Vec<_> = others.collect();
+        let (answer, mut answers) = mpsc::channel(others.len().max(1));
+        let question = Question::new(self.diagnosis(), answer);
+        for member in &others {
+            peers.cluster.send(&member.node.name, PROBLEMS, question.id.to_le_bytes().to_vec().into());
+        }
+        let (mut reports, deadline) = (HashMap::new(), tokio::time::Instant::now() + PATIENCE);
+        while reports.len() < others.len()
+            && let Ok(Some((from, report))) = tokio::time::timeout_at(deadline, answers.recv()).await
+        {
+            reports.insert(from, report);
+        }
+        let now = self.membership().view();
+        let report = |asked: &&alloy_cluster::Member| {
+            let report = reports.remove(&asked.node.name);
+            let stays = now.member(&asked.node.name).is_some_and(|member| {
+                member.node == asked.node && member.phase == Phase::Active && asked.phase == Phase::Active
+            });
+            (report.is_some() || stays).then(|| (asked.node.name.to_string(), report))
+        };
+        others.iter().filter_map(report).collect()
+    }
+
+    /// Handles a question or a report of another member.
+    pub(super) fn deliver_problems(&self, message: &Incoming) {
+        let Some((id, report)) = message.payload.split_first_chunk::<8>() else { return };
+        if !report.is_empty() {
+            if let Some(asker) = lock(&self.diagnosis().waiting).get(&u64::from_le_bytes(*id)) {
+                // The channel has room for one report of each member.
+                let _ = asker.try_send((message.from.clone(), message.payload.slice_ref(report)));
+            }
+        } else if let (Some(reporter), Some(peers), Ok(permit)) =
+            (self.diagnosis().reporter.get().cloned(), self.network(), ANSWERING.try_acquire())
+        {
+            let (id, to, cluster) = (*id, message.from.clone(), peers.cluster.clone());
+            // The task that delivers messages also hands keys over, so it must not wait for the report.
+            alloy_system::spawn(async move {
+                let _permit = permit;
+                cluster.send(&to, PROBLEMS, [&id[..], &reporter()].concat().into());
+            });
+        }
+    }
+
+    /// True during the first seconds of a member, in which it is normal to wait for discovery and for other members.
+    pub fn is_starting(&self) -> bool {
+        self.network().is_some_and(|peers| peers.started.elapsed() < START_TIME)
+    }
+
+    /// Returns the reason why this member does not work as a part of its cluster, if there is one.
+    pub fn standing(&self) -> Option<Standing> {
+        let Some(peers) = self.network() else {
+            let clustered: Vec<String> =
+                self.clustered_components().iter().map(ToString::to_string).collect();
+            return (!clustered.is_empty()).then_some(Standing::NoCluster(clustered));
+        };
+        let members = self.membership().view().members().len();
+        if members < peers.wanted && self.is_joining() && !self.is_starting() {
+            return Some(Standing::TooFew(members, peers.wanted));
+        }
+        if members > 1 || !peers.cluster.expects_members() {
+            return None;
+        }
+        let changes = self.changes();
+        let departure =
+            changes.iter().rfind(|change| [Change::MEMBER_LEFT, Change::MEMBER_DOWN].contains(&change.what));
+        if departure.and_then(Change::age).unwrap_or(peers.started.elapsed()) < ALONE_TIME {
+            return None;
+        }
+        if departure.is_some_and(|change| change.what == Change::MEMBER_LEFT) {
+            return Some(Standing::LeftAlone);
+        }
+        let failure = changes.iter().rfind(|change| change.what == Change::JOIN_FAILED);
+        Some(Standing::CannotJoin(failure.map_or("no address answers", |change| &change.detail).to_owned()))
+    }
+
+    /// Counts the targets that this member has scraped. Unlike [`Ownership::targets`], this copies nothing.
+    pub fn target_counts(&self) -> TargetCounts {
+        let (mut counts, shards) = (TargetCounts::default(), self.shards().clone());
+        for core in shards.values().filter(|core| core.labels.get().is_some()) {
+            let mut first: Option<(u64, String)> = None;
+            let notes = lock(&core.notes);
+            counts.all += notes.len();
+            for (key, note) in notes.iter() {
+                let Note::Fact(fact) = note else { continue };
+                let Some(error) = &fact.error else { continue };
+                counts.down += 1;
+                if first.as_ref().is_none_or(|(first, _)| key < first) {
+                    first = Some((*key, error.clone()));
+                }
+            }
+            drop(notes);
+            if let Some((key, error)) = first.filter(|_| counts.example.is_empty()) {
+                counts.example = format!("{}: {error}", core.lock().names.get(&key).map_or("", |name| name));
+            }
+        }
+        counts
+    }
+
+    /// Returns the components that scrape targets and have none.
+    pub fn components_without_targets(&self) -> Vec<String> {
+        let shards = self.shards().clone();
+        let idle = shards.values().filter(|core| core.labels.get().is_some() && core.lock().names.is_empty());
+        idle.map(|core| core.component.to_string()).collect()
+    }
+
+    /// Returns the components with keys that their owners have not claimed in time, each with the number of these.
+    pub fn unclaimed(&self) -> Vec<(Arc<str>, usize)> {
+        let counts = self.shard_figures().into_iter().map(|(component, stats)| (component, stats.unclaimed));
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Returns the current distribution of the shared keys. It is calculated again when the members or the number of
+    /// keys have changed, and otherwise once a minute.
+    pub fn distribution(&self) -> Option<Arc<Simulation>> {
+        let shards = self.shards().clone();
+        let shared = shards.values().filter(|core| core.sharing == Sharing::Clustered);
+        let basis = (self.view(), shared.map(|core| core.lock().names.len()).sum());
+        let mut known = lock(&self.diagnosis().distribution);
+        if known.as_ref().is_none_or(|(old, at, _)| *old != basis || at.elapsed() > DISTRIBUTION_AGE) {
+            *known = self.simulate(&Plan::default()).ok().map(|now| (basis, Instant::now(), Arc::new(now)));
+        }
+        known.as_ref().map(|(.., distribution)| distribution.clone())
+    }
+}
+
+/// A question that waits for reports until it is dropped.
+struct Question<'a> {
+    id: u64,
+    diagnosis: &'a Diagnosis,
+}
+
+impl<'a> Question<'a> {
+    fn new(diagnosis: &'a Diagnosis, answer: mpsc::Sender<(NodeName, Bytes)>) -> Self {
+        let id = diagnosis.asked.fetch_add(1, Ordering::Relaxed);
+        lock(&diagnosis.waiting).insert(id, answer);
+        Question { id, diagnosis }
+    }
+}
+
+impl Drop for Question<'_> {
+    fn drop(&mut self) {
+        lock(&self.diagnosis.waiting).remove(&self.id);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no code panics while holding it")
+}

@@ -1,0 +1,184 @@
+//! The problems that concern this member's place in its cluster.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Problem, page_of};
+use alloy_ownership::{Change, KeyFault, KeyFaultKind, Ownership, Standing};
+use alloy_system::Severity::{self, Error, Notice, Warning};
+
+/// The time after which a member that is down is no longer listed. On Kubernetes, a pod that is
+/// replaced may come back under another name.
+const DOWN_MEMBER_SHOWN: SignedDuration = SignedDuration::from_hours(1);
+
+/// Returns the problems that follow from this member's view of the cluster.
+pub(super) fn list(ownership: &Ownership) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = ownership.standing().and_then(of_standing).into_iter().collect();
+    if let Some(reason) = ownership.withdrawn() {
+        let advice = "Correct this, and start the agent again.";
+        problems.push(Problem::new(Error, "This agent has stopped working", reason, advice));
+    }
+    let peers = ownership.peers();
+    for (member, since) in members_down(&ownership.changes(), Timestamp::now()) {
+        if !peers.iter().any(|peer| peer.name == member) {
+            let advice =
+                "The other members have its targets. Start it again unless it was removed on purpose.";
+            problems.push(Problem::new(Error, "Member down", format!("{member}, since {since:.0}"), advice));
+        }
+    }
+    for fault in ownership.problems() {
+        let advice = "The entry disappears within a minute after it is corrected.";
+        problems.push(Problem::new(Error, title(fault.kind), fault.detail, advice));
+    }
+    if !ownership.is_starting() {
+        problems.extend(of_waiting(ownership));
+    }
+    for fault in ownership.key_faults() {
+        let (severity, title, advice) = describe(fault.kind);
+        let KeyFault { component, owner, count, examples, .. } = fault;
+        let more = if count > examples.len() { ", ..." } else { "" };
+        let detail = format!("{component}: {count} of member {owner}: {}{more}", examples.join(", "));
+        problems.push(Problem::new(severity, title, detail, advice).on(page_of(&component)));
+    }
+    let drift: Vec<&str> =
+        peers.iter().filter(|peer| peer.configuration_differs).map(|peer| peer.name.as_str()).collect();
+    if !drift.is_empty() {
+        let advice = "Give all members the same configuration and reload them.";
+        let detail = format!("another one runs on {}", drift.join(", "));
+        problems.push(Problem::new(Warning, "Configurations differ", detail, advice));
+    }
+    problems
+}
+
+fn of_standing(standing: Standing) -> Option<Problem> {
+    Some(match standing {
+        Standing::NoCluster(components) => Problem::new(
+            Notice,
+            "Clustering without a cluster",
+            format!("{}: this agent does all the work itself", components.join(", ")),
+            "To share the work, start the agents with --cluster.enabled and --cluster.join-addresses.",
+        ),
+        Standing::TooFew(members, wanted) => Problem::new(
+            Error,
+            "Cluster too small",
+            format!("shared targets and files are not collected: {members} of {wanted} members are there"),
+            "Start more members, or lower --cluster.wait-for-size.",
+        ),
+        Standing::CannotJoin(tried) => Problem::new(
+            Error,
+            "Cannot join the cluster",
+            format!("this member works alone; {tried}"),
+            "Check --cluster.join-addresses, and that TCP and UDP reach the other members.",
+        ),
+        Standing::LeftAlone => Problem::new(
+            Notice,
+            "Only one member",
+            "the other members have left",
+            "Start them again, unless they were removed on purpose.",
+        ),
+        _ => return None,
+    })
+}
+
+fn of_waiting(ownership: &Ownership) -> Vec<Problem> {
+    let (mut problems, undiscovered) = (Vec::new(), ownership.awaited_discovery());
+    if !undiscovered.is_empty() {
+        let advice = "Check this discovery. The member takes its share of the targets when it has answered.";
+        problems.push(Problem::new(Error, "Waiting for discovery", undiscovered.join(", "), advice));
+    }
+    for (component, members) in ownership.awaited_members() {
+        let advice =
+            "Start these members. Without them, the component continues within a minute of its start.";
+        let detail = format!("{component} waits for the saved positions of {}", members.join(", "));
+        problems.push(Problem::new(Warning, "Waiting for members", detail, advice));
+    }
+    for (component, count) in ownership.unclaimed() {
+        let advice = "This member collects them meanwhile. Compare the discovery and the configuration of the members.";
+        let problem =
+            Problem::new(Warning, "Targets not taken over", format!("{component}: {count}"), advice);
+        problems.push(problem.on(page_of(&component)));
+    }
+    for component in ownership.components_without_targets() {
+        let advice = "Check its discovery and the rules before it, unless the targets come later.";
+        problems.push(Problem::new(Notice, "No targets", &*component, advice).on(page_of(&component)));
+    }
+    problems
+}
+
+/// Returns the severity, the title and the advice for keys on which their owner does not work.
+fn describe(kind: KeyFaultKind) -> (Severity, &'static str, &'static str) {
+    match kind {
+        KeyFaultKind::UnknownToOwner => (
+            Warning,
+            "Targets unknown to their owner",
+            "This member collects them instead. Compare the discovery, mounts and configuration of the two. If a label \
+             differs between members, each collects its own copy: list the label in `excluded_labels`.",
+        ),
+        KeyFaultKind::OwnerCannotStore => (
+            Warning,
+            "Targets whose owner cannot store",
+            "This member collects them instead. Check the owner's disk and logs.",
+        ),
+        _ => (
+            Error,
+            "Targets without an owner",
+            "Either most members have dropped them, and this member's discovery is out of date, or no member that knows \
+             them can store their data.",
+        ),
+    }
+}
+
+/// Returns the title for a kind of fault between members.
+fn title(kind: &str) -> &'static str {
+    match kind {
+        "other_cluster" => "Another cluster name",
+        "other_key" => "Another cluster key",
+        "other_version" => "Versions without a common protocol",
+        "packets_blocked" => "UDP blocked",
+        "streams_blocked" => "TCP blocked",
+        "clock_differs" => "Clocks differ",
+        _ => "Members distribute targets differently",
+    }
+}
+
+/// Returns the members whose last change is that they went down, with the time.
+fn members_down(changes: &[Change], now: Timestamp) -> BTreeMap<&str, Timestamp> {
+    let mut down = BTreeMap::new();
+    for change in changes.iter().filter(|change| !change.member.is_empty()) {
+        let time = change.time.parse::<Timestamp>();
+        match time.ok().filter(|_| change.what == Change::MEMBER_DOWN) {
+            Some(time) if now.duration_since(time) < DOWN_MEMBER_SHOWN => {
+                down.insert(change.member.as_str(), time);
+            }
+            _ => {
+                down.remove(change.member.as_str());
+            }
+        }
+    }
+    down
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_down_until_it_returns_or_for_an_hour() {
+        let change = |time: &str, member: &str, what| Change {
+            time: time.to_owned(),
+            level: "warn",
+            what,
+            member: member.to_owned(),
+            detail: String::new(),
+        };
+        let changes = [
+            change("2026-01-01T10:00:00.000Z", "a", Change::MEMBER_DOWN),
+            change("2026-01-01T11:30:00.000Z", "b", Change::MEMBER_DOWN),
+            change("2026-01-01T11:31:00.000Z", "c", Change::MEMBER_DOWN),
+            change("2026-01-01T11:32:00.000Z", "c", "a member is up"),
+        ];
+        let down = members_down(&changes, "2026-01-01T12:00:00Z".parse().unwrap());
+        assert_eq!(down.keys().collect::<Vec<_>>(), [&"b"]);
+    }
+}
