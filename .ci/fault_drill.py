@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A cluster under a random schedule of overlapping faults loses and doubles only what docs/concepts/what-can-be-lost.md allows.
+"""A cluster under a random schedule of overlapping faults loses and doubles only what docs/concepts/what-can-be-lost.md allows, and its members
+report the losses that they can know.
 
 The agents scrape targets that number their answers, read shared files with numbered lines, and receive a delta counter and traces in turn. The traces
 are sampled and counted. Samples go to a real Prometheus with default settings. A seed takes one to two minutes. It fixes the schedule, but not the
@@ -24,7 +25,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from drill import allowed, checker, schedule
+from drill import allowed, checker, reported, schedule
 from drill.checker import Difference
 from drill.evidence import TARGETS, Event, Evidence
 from drill.faults import Faults
@@ -52,6 +53,7 @@ def test() -> None:
     world.is_over, world.evidence.end = True, time.time()
     wait_for_delivery(world)
     verdicts = judge(world)
+    verdicts += [(difference, None) for difference in judge_reports(world, [difference for difference, _ in verdicts])]
     (LOGS / "evidence.pickle").write_bytes(pickle.dumps(world.evidence))
     report(world.evidence, verdicts)
     faults.check_processes()
@@ -98,6 +100,20 @@ def judge(world: World) -> list[tuple[Difference, str | None]]:
     if OPTIONS.older:
         return [(difference, row if difference.kind == "line lost" else row or "a member is older") for difference, row in verdicts]
     return verdicts
+
+
+def judge_reports(world: World, found: list[Difference]) -> list[Difference]:
+    """Returns where the losses that the members report differ from the real ones."""
+    wrong: list[Difference] = []
+    for member in world.members:
+        if member.is_in_service and not OPTIONS.older:
+            of_samples = 'prometheus.remote_write.store",component_path="/",fate="lost"'
+            texts = ['fate="lost"', of_samples, f'{of_samples},reason="log_full"']
+            lost, samples, without_room = (int(member.total("alloy_component_discarded_items_total", text)) for text in texts)
+            own = reported.Report(member.name, member.total("process_start_time_seconds"), without_room, samples - without_room, lost - samples)
+            print(f"{member.name} reports as lost: {own.without_room} samples without room, {own.rejected} rejected, {own.others} others")
+            wrong += reported.differences(own, world.evidence, found)
+    return wrong
 
 
 def report(evidence: Evidence, verdicts: list[tuple[Difference, str | None]]) -> None:

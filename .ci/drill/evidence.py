@@ -87,6 +87,8 @@ class Evidence:
     stored_lines: dict[tuple[int, int], dict[tuple[str, bytes], Arrival]] = dataclasses.field(default_factory=dict)
     # By the number of the trace and the span's place in it.
     stored_spans: dict[tuple[int, int], list[Arrival]] = dataclasses.field(default_factory=dict)
+    # The requests that Prometheus has answered with status 400.
+    rejections: list[Arrival] = dataclasses.field(default_factory=list)
     # The series of the delta counter.
     totals: list[list[tuple[float, float]]] = dataclasses.field(default_factory=list)
     # The series of span metrics, by the group of traces that they count.

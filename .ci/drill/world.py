@@ -244,6 +244,8 @@ class Handler(Quiet):
             status = 503
         elif self.path == "/samples":
             status, said = self.world.store_samples(body, dict(self.headers))
+            if status == 400:
+                self.world.evidence.rejections.append(Arrival(member, time.time()))
         elif self.path == "/lines":
             self.world.store_lines(body, member)
         else:
