@@ -144,3 +144,18 @@ groups:
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} has missed {{ $value | humanize }} scrapes."
           description: An agent was down for longer than a scrape interval, scrapes take too long, or the machine is overloaded.
+  - name: alloy-problems
+    rules:
+      - alert: AlloyDataLost
+        expr: alloy_problems{severity="error", title="Data lost"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost data in the last 15 minutes."
+          description: "`alloy doctor` shows the component, the count, the reason and the remedy."
+      - alert: AlloyProblem
+        expr: alloy_problems{severity!="notice", title!~"Data lost|Targets down"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem: {{ $labels.title }}."
+          description: "`alloy doctor` shows the cause and the remedy."

@@ -49,3 +49,25 @@ tests:
             exp_annotations:
               summary: a has refused a configuration and keeps the old one.
               description: The agent's log and `alloy validate` list all errors with their lines.
+  - name: each loss and each lasting problem has an alert, and a notice has none
+    interval: 1m
+    input_series:
+      - { series: 'alloy_problems{instance="a", severity="error", title="Data lost"}', values: "1x15" }
+      - { series: 'alloy_problems{instance="b", severity="notice", title="Data lost"}', values: "1x15" }
+      - { series: 'alloy_problems{instance="b", severity="notice", title="No files"}', values: "1x15" }
+      - { series: 'alloy_problems{instance="c", severity="error", title="File unreadable"}', values: "1x15" }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: AlloyDataLost
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, title: Data lost }
+            exp_annotations:
+              summary: a has lost data in the last 15 minutes.
+              description: "`alloy doctor` shows the component, the count, the reason and the remedy."
+      - eval_time: 12m
+        alertname: AlloyProblem
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: c, title: File unreadable }
+            exp_annotations:
+              summary: "c has a problem: File unreadable."
+              description: "`alloy doctor` shows the cause and the remedy."
