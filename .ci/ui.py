@@ -31,15 +31,22 @@ livedebugging {{ enabled = sys.env("LIVE") == "yes" }}
 loki.source.api "lines" {{ http {{ listen_address = sys.env("ADDRESS"); listen_port = 3500 }}; forward_to = [loki.echo.lines.receiver] }}
 loki.echo "lines" {{ }}
 discovery.file "many" {{ files = ["{FOLDER}/targets.json"] }}
+discovery.relabel "many" {{
+  targets = discovery.file.many.targets
+  rule {{ source_labels = ["node"]; regex = "spare"; action = "drop" }}
+  rule {{ source_labels = ["__meta_team"]; target_label = "team" }}
+}}
 prometheus.scrape "many" {{
-  targets = discovery.file.many.targets; forward_to = [prometheus.remote_write.store.receiver]; scrape_interval = "20s"; clustering {{ enabled = true }}
+  targets = discovery.relabel.many.output; forward_to = [prometheus.remote_write.store.receiver]; scrape_interval = "20s"; clustering {{ enabled = true }}
 }}
 prometheus.remote_write "store" {{ endpoint {{ url = "http://127.0.0.1:1/write"; basic_auth {{ username = "me"; password = "never-shown" }} }} }}
 """)
 
 
 def test() -> None:
-    targets = [{"targets": ["127.0.0.1:1"], "labels": {"__metrics_path__": f"/node-{index}", "node": f"node-{index}"}} for index in range(TARGETS)]
+    targets = [{"targets": ["127.0.0.1:1"], "labels": {"__metrics_path__": f"/node-{index}", "node": f"node-{index}", "__meta_team": "blue"}}
+               for index in range(TARGETS)]
+    targets.append({"targets": ["127.0.0.1:1"], "labels": {"node": "spare"}})
     (FOLDER / "targets.json").write_text(json.dumps(targets))
     for number, agent in enumerate(AGENTS, 2):
         agent.environment = {"ADDRESS": f"127.0.0.{number}", "LIVE": "yes" if agent is ANNA else "no"}
@@ -130,6 +137,10 @@ def see_targets(browser: Browser) -> None:
         page.reload()
     search(page, f'node="node-{TARGETS - 1}"')
     expect(page.locator("tbody")).to_contain_text("refused")
+    expect(page.get_by_role("link", name="1 dropped by")).to_have_attribute("href", "/component/discovery.relabel.many")
+    page.click("tbody a")
+    expect(page.locator("main")).to_contain_text('__meta_team="blue"')
+    expect(page.locator("main ol ins")).to_have_text('"blue"')
     page.goto(f"http://127.0.0.1:{CARL.port}")
     # Members tell each other a little later, and the page changes with it.
     expect(page.locator(".problems")).to_contain_text(re.compile(rf"{TARGETS} of {TARGETS}"))
@@ -168,6 +179,11 @@ def see_lines(browser: Browser) -> None:
     expect(seen).to_contain_text("too fast to be shown")
     if rows.count() > 500:
         fail(f"there are {rows.count()} rows")
+    # The edges of the lines and of the samples have rates.
+    page.goto(f"http://127.0.0.1:{ANNA.port}/components")
+    expect(page.locator("svg .rate")).to_have_text([re.compile(r"[1-9].*/s")] * 2)
+    page.goto(f"http://127.0.0.1:{ANNA.port}/component/loki.echo.lines")
+    expect(page.locator("#balance")).to_contain_text("Delivered3003")
     page.close()
 
 

@@ -106,7 +106,7 @@ paths:
         "409": { $ref: "#/components/responses/Text" }
   /api/v0/problems:
     get:
-      summary: Returns the current problems that the agent knows.
+      summary: Returns the current problems of this member.
       responses:
         "200":
           description: Problems that need attention; an empty list if there are none.
@@ -119,15 +119,23 @@ paths:
                   node: { type: string }
                   problems:
                     type: array
-                    items:
-                      type: object
-                      required: [severity, title, detail, advice, page]
-                      properties:
-                        severity: { type: string, enum: [error, warning] }
-                        title: { type: string, description: The kind of problem. }
-                        detail: { type: string, description: "The affected objects, and the error." }
-                        advice: { type: string, description: The solution. }
-                        page: { type: string, nullable: true, description: The path of the page that shows more. }
+                    items: { $ref: "#/components/schemas/ListedProblem" }
+  /api/v0/cluster/problems:
+    get:
+      summary: Asks all members for their problems, and returns one list, the most severe first.
+      responses:
+        "200":
+          description: The list of the front page and of `alloy doctor`.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [members, problems]
+                properties:
+                  members: { type: integer, description: The number of members that were asked. }
+                  problems:
+                    type: array
+                    items: { $ref: "#/components/schemas/ListedProblem" }
   /api/v0/web/peers:
     get:
       summary: Returns the members in Alloy's format.
@@ -244,6 +252,16 @@ components:
       description: Human-readable text.
       content: { text/plain: { schema: { type: string } } }
   schemas:
+    ListedProblem:
+      type: object
+      required: [severity, title, detail, advice, page]
+      properties:
+        severity: { type: string, enum: [error, warning, notice] }
+        title: { type: string, description: The kind of problem. }
+        detail: { type: string, description: "The affected objects, and the error." }
+        advice: { type: string, description: The solution. }
+        page: { type: string, nullable: true, description: The path of the page that shows more. }
+        members: { type: array, items: { type: string }, description: "The members that have the problem; only in the list of the cluster." }
     Seen:
       type: object
       required: [node, epoch, digest]
