@@ -32,8 +32,8 @@ def differences(report: Report, evidence: Evidence, found: list[Difference]) -> 
 
     def is_only_full(at: float) -> bool:
         """In other faults a member drops a scrape on purpose, because it may no longer own the target."""
-        kinds = {event.kind for event in evidence.events if event.covers(at, 0, 0) and (name in event.members or not event.members)}
-        return kinds == {"full disk"}
+        kinds = {event.kind for event in evidence.events if event.covers(at) and (name in event.members or not event.members)}
+        return kinds - {"endpoint away", "discovery away"} == {"full disk"}
 
     known = sum(one.kind == "scrape lost" and one.member == name and one.at > since and is_only_full(one.at) for one in found)
     if report.without_room + report.rejected < known * SCRAPE_SAMPLES_MIN:
