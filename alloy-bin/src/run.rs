@@ -37,6 +37,9 @@ const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 /// discovery, a rolling restart replaces one member in this time, and the remaining ones collect its share.
 const DISCOVERY_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
+/// The longest time that a stopping agent waits until its list of losses is saved.
+const SAVE_PATIENCE: Duration = Duration::from_secs(1);
+
 /// The interval at which suppressed log lines are reported.
 const REPEATS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -218,7 +221,8 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
         undelivered_records = Some(ownership.logs_finished().await);
         ownership.leave().await;
         saving.abort();
-        losses.save(&state).await;
+        // A hanging disk must not keep the process alive.
+        let _ = tokio::time::timeout(SAVE_PATIENCE, losses.save(&state)).await;
     };
     tokio::select! {
         () = handing_over => {}

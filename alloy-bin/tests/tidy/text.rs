@@ -17,7 +17,7 @@ pub(super) struct File {
 impl File {
     pub(super) fn new(path: &str, text: &str) -> Self {
         let is_test = path.contains("/tests/") || path.ends_with("/tests.rs");
-        let end = if is_test { 0 } else { text.find("#[cfg(test)]\nmod tests").unwrap_or(text.len()) };
+        let end = if is_test { 0 } else { text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()) };
         let code = text[..end].lines().map(without_comment).collect::<Vec<_>>().join("\n");
         File { path: path.to_owned(), text: text.to_owned(), code }
     }

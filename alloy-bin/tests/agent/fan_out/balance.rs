@@ -1,6 +1,6 @@
 //! The balance of every sink: each item that it takes in is delivered, waits or is lost, as its endpoint has decided.
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, LocalSet};
 
 use super::*;
 use alloy_bin::testing::process::free_addresses;
@@ -30,7 +30,8 @@ impl World {
 
 /// Sends to three sinks of one kind, whose endpoints take, reject and delay everything.
 async fn check((name, kind, arguments, _): Sink) {
-    let (takes, rejects) = (Receiver::start().await.unwrap(), Receiver::start().await.unwrap());
+    let (takes, rejects) =
+        (Receiver::start().await.expect("a port"), Receiver::start().await.expect("a port"));
     takes.answer(Answer::Refuse(200));
     rejects.answer(Answer::RefuseSaying(400, "not this"));
     let (mut addresses, mut words, mut text) =
@@ -38,7 +39,7 @@ async fn check((name, kind, arguments, _): Sink) {
     let mut argument = format!("{kind:?}").to_lowercase();
     if let Kind::Otlp(signal) = kind {
         // The endpoints are receivers of the agent. The second leads to an exporter for another signal.
-        (addresses, words, argument) = (free_addresses(2).unwrap(), " alone", "otlp".to_owned());
+        (addresses, words, argument) = (free_addresses(2).expect("free ports"), " alone", "otlp".to_owned());
         let protocol = if name.ends_with("http") { "http" } else { "grpc" };
         let wrong = if signal == Signal::Logs { "prometheus" } else { "loki" };
         text += &format!(
@@ -76,7 +77,11 @@ async fn check((name, kind, arguments, _): Sink) {
 
 #[tokio::test]
 async fn every_sink_accounts_for_each_item() {
-    SINKS.into_iter().map(check).collect::<JoinSet<()>>().join_all().await;
+    let (mut checks, local) = (JoinSet::new(), LocalSet::new());
+    for sink in SINKS {
+        checks.spawn_local_on(check(sink), &local);
+    }
+    local.run_until(checks.join_all()).await;
 }
 
 #[test]

@@ -8,12 +8,23 @@ use tokio_util::sync::CancellationToken;
 
 use crate::stages::Pipeline;
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver, Unfinished,
-    export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Fault, Flow, LogsReceiver,
+    Unfinished, export, report,
 };
 use alloy_config::{Body, Decode, Value};
 use alloy_formats::telemetry::{Collect, LogBatch, Page, metrics, write_metrics};
 use alloy_system::now_ns;
+
+const MISREAD: Fault = Fault::warning(
+    "Stage fails",
+    "texts fit no format of stage.timestamp",
+    "Correct `format`, or add `fallback_formats`. The lines are sent with another time.",
+);
+const NO_RESULT: Fault = Fault::warning(
+    "Stage fails",
+    "templates had no result; the values stay as they are",
+    "Correct the template.",
+);
 
 mod blocks;
 mod databases;
@@ -44,7 +55,6 @@ metrics! {
     /// The receiver to which other components send. It stays the same when the arguments change.
     struct Receiver {
         /// The ID of the component.
-        id: Arc<str>,
         now: Current<ActiveSettings>,
         /// A count of all log lines dropped as a result of a pipeline stage.
         dropped: Mutex<BTreeMap<String, u64>> = counter("loki_process_dropped_lines_total", reason),
@@ -66,8 +76,8 @@ impl ActiveSettings {
 }
 
 impl Receiver {
-    fn new(id: Arc<str>, now: ActiveSettings) -> Self {
-        Receiver { id, now: Current::new(now), dropped: Mutex::default(), cut: Mutex::default() }
+    fn new(now: ActiveSettings) -> Self {
+        Receiver { now: Current::new(now), dropped: Mutex::default(), cut: Mutex::default() }
     }
 }
 
@@ -80,7 +90,7 @@ impl Component for Process {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         databases::open(&arguments.pipeline)?;
-        let receiver = Arc::new(Receiver::new(context.id.clone(), ActiveSettings::new(arguments)));
+        let receiver = Arc::new(Receiver::new(ActiveSettings::new(arguments)));
         context.exports.set("receiver", Value::from(receiver.clone() as LogsReceiver));
         Ok(Process { receiver })
     }
@@ -127,11 +137,11 @@ impl Consumer<LogBatch> for Receiver {
         }
         let misread = &outcome.misread;
         if misread.count > 0 {
-            tracing::debug!(component_id = %self.id, texts = misread.count, first = misread.first, "texts fit no format of stage.timestamp");
+            report(&MISREAD, format_args!("{:?}", misread.first));
         }
         let failed = &outcome.failed;
         if failed.count > 0 {
-            tracing::debug!(component_id = %self.id, lines = failed.count, first = failed.first, "templates had no result; the values stay as they are");
+            report(&NO_RESULT, format_args!("{:?}", failed.first));
         }
         now.pipeline.series().apply(outcome.measured, now_ns());
         let mut dropped = self.dropped.lock().unwrap_or_else(PoisonError::into_inner);

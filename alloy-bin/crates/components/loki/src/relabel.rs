@@ -8,12 +8,18 @@ use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
 use alloy_component::{
-    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Flow, LogsReceiver,
-    Unfinished, export,
+    Component, ConsumeError, Consumer, Context, Current, ExportType, Exports, Fanout, Fault, Flow,
+    LogsReceiver, Unfinished, export, report,
 };
 use alloy_config::{Body, Capsule, Decode, Value};
 use alloy_formats::telemetry::{Collect, Labels, LogBatch, LogStream, Page, metrics, write_metrics};
 use alloy_relabel::{LabelSet, Rules};
+
+const NO_LABEL: Fault = Fault::notice(
+    "No label left",
+    "the rules remove all labels of a stream, so its lines are dropped",
+    "Keep a label, or drop the stream with `action = \"drop\"`.",
+);
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -97,8 +103,11 @@ impl ActiveSettings {
         metrics.misses.fetch_add(1, Relaxed);
         let mut set = LabelSet::new(labels.iter());
         let outcome = self.rules.apply(&mut set).then(|| Labels::new(set.into_pairs()));
-        // A stream without labels cannot be sent.
-        let outcome = outcome.filter(|labels| labels.iter().next().is_some());
+        if outcome.as_ref().is_some_and(|labels| labels.iter().next().is_none()) {
+            // Such a stream cannot be sent. It stays out of the cache, so that it is reported as long as it has lines.
+            report(&NO_LABEL, labels.as_ref());
+            return None;
+        }
         if known.len() >= self.max_cache_size {
             // Rules are cheap and there are few streams. So clearing the cache costs less than
             // tracking which entries are unused.

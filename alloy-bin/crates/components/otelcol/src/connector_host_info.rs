@@ -8,12 +8,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::INSTANCE;
 use crate::summaries::Instance;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
 use alloy_otlp_core::{
     AnyValue, MetricKind, NewMetric, NewPoint, NewResource, NewScope, NewValue, Scalar,
     for_each_otlp_resource, new_otlp_metrics,
@@ -126,7 +127,7 @@ impl Hosts {
 #[async_trait]
 impl Consumer<OtlpBatch> for Hosts {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-        if batch.signal != Signal::Traces {
+        if !has_spans(batch) {
             return Ok(());
         }
         let (identifiers, _) = self.now();
@@ -175,6 +176,7 @@ fn metrics<'h>(hosts: impl Iterator<Item = &'h str>, instance: Option<&'h str>, 
 mod tests {
     use super::*;
     use crate::test_tools::{assert_same, attributes, decode, message};
+    use alloy_formats::telemetry::Signal;
 
     #[tokio::test]
     async fn each_host_is_a_data_point_once() {

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::servicegraph::{Graph, Settings};
 use crate::summaries::{Instance, Summaries};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
 use alloy_ownership::Sharing;
 use alloy_traces::{Moving, Owner, Shared, TraceId};
 
@@ -159,7 +160,7 @@ impl Component for ConnectorServicegraph {
 #[async_trait]
 impl Consumer<OtlpBatch> for Observer {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-        if batch.signal == Signal::Traces {
+        if has_spans(batch) {
             self.graph().add(batch);
             if self.is_immediate {
                 self.send().await;

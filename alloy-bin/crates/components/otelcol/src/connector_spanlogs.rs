@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::has_spans;
 use crate::otlp::Output;
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, OtelConsumer, export};
 use alloy_config::{Body, Decode, Value};
@@ -114,7 +115,7 @@ impl Component for ConnectorSpanlogs {
 impl Consumer<OtlpBatch> for Writer {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
         let (plan, output) = self.now();
-        if batch.signal != Signal::Traces || output.of(Signal::Logs).is_empty() {
+        if !has_spans(batch) || output.of(Signal::Logs).is_empty() {
             return Ok(());
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -6,12 +6,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use crate::losses::has_spans;
 use crate::otlp::{DebugMetrics, Output};
 use crate::spanmetrics::{Settings, Totals};
 use crate::summaries::{Instance, Summaries};
 use alloy_component::{Component, ConsumeError, Consumer, Context, ExportType, Flow, export};
 use alloy_config::{Body, Decode, Value};
-use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, write_metrics};
+use alloy_formats::telemetry::{Collect, OtlpBatch, Page, write_metrics};
 use alloy_ownership::Sharing;
 use alloy_traces::{Owner, Shared};
 
@@ -124,7 +125,7 @@ fn unix_ns() -> u64 {
 #[async_trait]
 impl Consumer<OtlpBatch> for Counter {
     async fn consume(&self, batch: &OtlpBatch) -> Result<(), ConsumeError> {
-        if batch.signal == Signal::Traces {
+        if has_spans(batch) {
             self.totals().add(batch, unix_ns());
         }
         Ok(())

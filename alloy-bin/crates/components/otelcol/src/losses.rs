@@ -1,6 +1,7 @@
 //! The reasons for which several components of this crate lose items.
 
-use alloy_component::Reason;
+use alloy_component::{Reason, discard_otlp};
+use alloy_formats::telemetry::{OtlpBatch, Signal};
 
 pub(crate) const WRONG_SIGNAL: Reason = Reason::lost(
     "wrong_signal",
@@ -12,3 +13,11 @@ pub(crate) const NOT_CONVERTIBLE: Reason = Reason::lost(
     "items have no form in the other format",
     "Change or filter these items before this component, or send them in their own format.",
 );
+
+/// Returns true if a connector is given spans, and discards any other message.
+pub(crate) fn has_spans(batch: &OtlpBatch) -> bool {
+    if batch.signal != Signal::Traces && batch.items > 0 {
+        discard_otlp(batch, &WRONG_SIGNAL, batch.items.into(), "a connector takes traces alone");
+    }
+    batch.signal == Signal::Traces
+}

@@ -446,6 +446,9 @@ impl Delivery {
         }
         add(&self.client.uncertain_items, uncertain);
         match rejected {
+            Some(Rejected { reason, why, .. }) if uncertain > 0 => {
+                self.reject(batch, refused, reason, &format!("{why} (perhaps {uncertain} more items)"));
+            }
             Some(Rejected { reason, why, .. }) => self.reject(batch, refused, reason, &why),
             None if refused > 0 => {
                 self.reject(batch, refused, Rejection::Other, "it has written fewer items than it got")

@@ -12,7 +12,7 @@ use super::unowned::Unowned;
 use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
-use alloy_system::{Condition, essential};
+use alloy_system::{Condition, Fault, essential};
 
 /// The longest time that sending continues when the agent stops. Remaining records stay in the log.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -22,6 +22,12 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval of the checks whether a log has a backlog.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
+
+const FOLDER_GONE: Fault = Fault::error(
+    "Log removed",
+    "the folder of a log is gone, so a restart would lose its data",
+    "Start the agent again, and keep other programs away from --storage.path.",
+);
 
 /// The outboxes of one component. `X` is the component's own data for each endpoint.
 #[derive(Default)]
@@ -181,7 +187,7 @@ impl<X> Group<X> {
         let mut tasks = JoinSet::new();
         for index in 0..self.members.len() {
             let reporter = reporter.clone();
-            tasks.spawn(essential(watch_backlog(reporter.outboxes[index].clone())));
+            tasks.spawn(essential(watch_log(reporter.outboxes[index].clone())));
             tasks.spawn(essential(async move {
                 let outbox = &reporter.outboxes[index];
                 let mut endpoint = outbox.sender.standing().subscribe();
@@ -219,8 +225,9 @@ impl<X> Group<X> {
     }
 }
 
-/// Lists the backlog of an endpoint as a problem, and reports what the age limit drops from it.
-async fn watch_backlog(outbox: Outbox) {
+/// Reports the backlog of an endpoint, what the age limit drops from it, and the removal of its folder.
+async fn watch_log(outbox: Outbox) {
+    let (folder, gone) = (&outbox.sender.options.directory, Condition::default());
     let (mut backlog, condition, mut dropped) = (Backlog::default(), Condition::default(), 0);
     loop {
         let (state, ledger) = (outbox.log(), &outbox.endpoint_log.ledger);
@@ -234,6 +241,9 @@ async fn watch_backlog(outbox: Outbox) {
         }
         dropped = state.dropped_records;
         tokio::time::sleep(BACKLOG_INTERVAL).await;
+        // Writes to open files succeed after their removal.
+        let error = tokio::fs::metadata(folder).await.err();
+        gone.set(&FOLDER_GONE, error.map(|error| format!("{}: {error}", folder.display())));
     }
 }
 

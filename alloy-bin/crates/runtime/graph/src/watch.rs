@@ -12,12 +12,19 @@ use std::time::Duration;
 use super::load;
 use super::running::Graph;
 use alloy_component::files::FolderNotices;
+use alloy_system::{Fault, set_fault};
 
 /// The interval between checks of the files without a hint.
 pub const LOOK_EVERY: Duration = Duration::from_secs(30);
 /// The time that a writer gets to finish: two checks with this interval between them must have the
 /// same result.
 const SETTLE: Duration = Duration::from_millis(250);
+
+const UNREADABLE: Fault = Fault::warning(
+    "Configuration unreadable",
+    "cannot read a file of the configuration; the loaded one goes on",
+    "Restore the file. Without it, the agent would not start again.",
+);
 
 /// Watches the files for as long as the future is polled. With [`Hints::None`] there are only
 /// periodic checks.
@@ -69,12 +76,14 @@ fn notices() -> Option<FolderNotices> {
 }
 
 /// Returns the hashes of the files' contents. Returns `None` if one of the files cannot be read,
-/// for example in the middle of a replacement.
+/// which is a problem until the next check.
 async fn look(files: &BTreeMap<PathBuf, String>) -> Option<BTreeMap<PathBuf, String>> {
     let paths: Vec<PathBuf> = files.keys().cloned().collect();
     let look = move || {
-        let hash = |path: PathBuf| load::read(&path).ok().map(|texts| (path, load::hash(&texts)));
-        paths.into_iter().map(hash).collect()
+        let hash = |path: PathBuf| load::read(&path).map(|texts| (path, load::hash(&texts)));
+        let hashes: Result<BTreeMap<_, _>, _> = paths.into_iter().map(hash).collect();
+        set_fault(&UNREADABLE, hashes.as_ref().err());
+        hashes.ok()
     };
     tokio::task::spawn_blocking(look).await.ok().flatten()
 }

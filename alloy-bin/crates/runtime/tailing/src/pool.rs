@@ -341,7 +341,7 @@ impl Pool {
                 stop: file.stop.insert(CancellationToken::new()).clone(),
                 is_finishing: matches!(file.leaving, Leaving::WhenRead(_)),
             };
-            self.readers.spawn(reader.read(tail));
+            self.readers.spawn(alloy_system::inherit(reader.read(tail)));
         }
     }
 

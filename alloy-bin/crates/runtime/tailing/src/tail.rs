@@ -19,9 +19,14 @@ use super::packed::Format;
 use super::put_off::{Ask, PutOff};
 use super::text::Encoding;
 use super::{FileMetrics, Metrics, Position};
-use alloy_component::{Reason, discard};
+use alloy_component::{Fault, Reason, discard, report};
 use pending::Pending;
 
+const CUT: Fault = Fault::warning(
+    "Lines cut",
+    "a line is too long, and is sent in pieces",
+    "Let the program write shorter lines, and check that the file is a text.",
+);
 const TRUNCATED: Reason = Reason::lost(
     "file_truncated",
     "a compressed file ends too early, its last lines may be missing",
@@ -374,7 +379,10 @@ impl Tail {
         open.follower.handle_accepted(chunk, &open.head);
         self.accepted += 1;
         self.is_reported = true;
-        self.metrics.cut_lines.fetch_add(chunk.cut as u64, Relaxed);
+        if chunk.cut > 0 {
+            self.metrics.cut_lines.fetch_add(chunk.cut as u64, Relaxed);
+            report(&CUT, self.claims.path.display());
+        }
         self.file_metrics.read_bytes.fetch_add(chunk.to - chunk.from, Relaxed);
         self.file_metrics.read_lines.fetch_add(chunk.lines as u64, Relaxed);
     }

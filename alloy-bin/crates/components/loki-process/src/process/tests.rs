@@ -100,7 +100,7 @@ fn choosy(refusals: u32) -> Arc<Choosy> {
 fn receiver(inside: &str, next: Vec<LogsReceiver>) -> Receiver {
     let Ok(mut arguments) = arguments(inside) else { panic!("the stages are right") };
     arguments.forward_to = next;
-    Receiver::new("test".into(), ActiveSettings::new(arguments))
+    Receiver::new(ActiveSettings::new(arguments))
 }
 
 fn batch(lines: &[&str]) -> LogBatch {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::test_tools::{decode, message};
+use alloy_formats::telemetry::Signal;
 use alloy_otlp_core::print_otlp;
 
 fn graph(text: &str) -> Graph {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::test_tools::{decode, message};
+use alloy_formats::telemetry::Signal;
 use alloy_otlp_core::print_otlp;
 
 const SPANS: &str = r#"{"resourceSpans":[
