@@ -271,12 +271,12 @@ Error: main.alloy:1:1: missing required attribute \"url\"
 
 1 | endpoint {
   | ^^^^^^^^
-2 |     urll = \"x\"
+2 |     urll = \"*\"
 
 Error: main.alloy:2:2: unrecognized attribute name \"urll\"
 
 1 | endpoint {
-2 |     urll = \"x\"
+2 |     urll = \"*\"
   |     ^^^^
   = did you mean \"url\"?
 3 | }

@@ -28,7 +28,7 @@ fn a_message_shows_the_lines_around_it() {
 Error: main.alloy:2:10: string literal not terminated
 
 1 | logging {
-2 |     level = \"debug
+2 |     level = \"*****
   |             ^^^^^^
 3 | }
 ",

@@ -18,6 +18,7 @@
 //! | `asked.rs`       | the arguments that the decoding of a block asks for, to check the docs |
 //! | `foreign.rs`     | decodes JSON as if it were part of a configuration                   |
 //! | `shown.rs`       | human-readable arguments and exports, without secrets                |
+//! | `passwords.rs` | hides the passwords of URLs in any text |
 //! | `from_value.rs`  | converts a value for a field: the implicit conversions of an assignment |
 //! | `text.rs`        | decodes the text of small files, with or without a byte-order mark   |
 //! | `yaml.rs`        | reads YAML                                                           |
@@ -76,7 +77,9 @@ pub use eval::evaluate;
 
 mod operators;
 
+mod passwords;
 mod references;
+pub use passwords::{hide_passwords, without_password};
 pub use references::{Reference, references};
 
 mod encoding;
@@ -89,7 +92,7 @@ mod foreign;
 pub use foreign::decode_foreign;
 
 mod shown;
-pub use shown::{Argument, Content, shown_exports, without_password};
+pub use shown::{Argument, Content, shown_exports};
 
 mod asked;
 pub use asked::{Asked, AskedBody, Fallback, What};

@@ -2,6 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
+use super::passwords::without_password;
 use super::value::{Number, Value};
 
 /// The maximum number of list elements in the output. Lists of targets may have tens of thousands.
@@ -74,20 +75,6 @@ fn shown(value: &Value) -> Json {
     json!({ "type": kind, "value": value })
 }
 
-/// Returns the text. If it is a URL with a password, the password is hidden:
-/// `https://me:(secret)@host/`.
-pub fn without_password(text: &str) -> String {
-    let host = |rest: &str| rest.split(['/', '?', '#']).next().unwrap_or_default().to_owned();
-    let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
-    match host(rest).rsplit_once('@').map(|(user, _)| user.to_owned()) {
-        Some(user) if user.contains(':') => {
-            let name = user.split(':').next().unwrap_or_default();
-            format!("{scheme}://{name}:(secret){}", &rest[user.len()..])
-        }
-        _ => text.to_owned(),
-    }
-}
-
 /// Returns the exports of a component in the same format.
 pub fn shown_exports(exports: &Value) -> Vec<Json> {
     let Value::Object(fields) = exports else { return Vec::new() };
@@ -149,16 +136,6 @@ mod tests {
                 { "name": "keys", "type": "attr", "value": { "type": "capsule", "value": "(secret)" } } ] },
         ]);
         assert_eq!(Json::Array(shown), expected);
-    }
-
-    #[test]
-    fn passwords_in_urls_are_hidden_and_nothing_else() {
-        let check = |text: &str, expected: &str| assert_eq!(without_password(text), expected);
-        check("http://a:b@c:1/d", "http://a:(secret)@c:1/d");
-        check("http://a:b:c@d", "http://a:(secret)@d");
-        check("http://a@c", "http://a@c");
-        check("http://c:80/a:b@d", "http://c:80/a:b@d");
-        check("a:b@c", "a:b@c");
     }
 
     #[test]

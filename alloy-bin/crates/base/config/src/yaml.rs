@@ -8,7 +8,28 @@ use serde::de::DeserializeOwned;
 /// A human-readable description with the position, but with none of the text, which may contain a secret.
 #[cfg(feature = "yaml")]
 pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    serde_saphyr::from_str(text).map_err(|error: serde_saphyr::Error| error.without_snippet().to_string())
+    /// The nodes and the bytes that aliases may add to a document: 100,000 groups of targets that share nine labels.
+    const ALIASED_NODES_MAX: usize = 2_000_000;
+    const ALIASED_BYTES_MAX: usize = 64 << 20;
+    const DEPTH_MAX: usize = 64;
+    // The library's own limits refuse ordinary files. Without aliases, a text has at most about one node for each byte.
+    let nodes_max = text.len().saturating_add(ALIASED_NODES_MAX);
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! {
+            max_events: nodes_max.saturating_mul(2),
+            max_nodes: nodes_max,
+            max_aliases: usize::MAX,
+            max_anchors: usize::MAX,
+            max_merge_keys: usize::MAX,
+            max_recorded_anchor_events: nodes_max,
+            max_recorded_anchor_bytes: text.len().saturating_add(ALIASED_BYTES_MAX),
+            max_total_scalar_bytes: text.len().saturating_add(ALIASED_BYTES_MAX),
+            max_depth: DEPTH_MAX,
+            enforce_alias_anchor_ratio: false,
+        },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
+    };
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| error.without_snippet().to_string())
 }
 
 /// Refuses every document.
@@ -18,4 +39,21 @@ pub fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 #[cfg(not(feature = "yaml"))]
 pub fn from_yaml<T: DeserializeOwned>(_text: &str) -> Result<T, String> {
     Err("this build reads no YAML: it was built without the feature \"yaml\"".to_owned())
+}
+
+#[cfg(all(test, feature = "yaml"))]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn long_files_and_many_aliases_are_read_and_a_bomb_is_not() {
+        let common: Vec<String> = (0..10).map(|at| format!("a{at}: b")).collect();
+        let text = format!("- &common {{{}}}\n{}", common.join(", "), "- <<: *common\n".repeat(12_000));
+        assert_eq!(from_yaml::<Vec<Value>>(&text).map(|groups| groups.len()), Ok(12_001));
+        let level = |at: usize| format!("a{at}: &a{at} [{}]\n", vec![format!("*a{}", at - 1); 10].join(","));
+        let bomb = format!("a0: &a0 {}\n", "x".repeat(10_000)) + &(1..9).map(level).collect::<String>();
+        assert!(from_yaml::<Value>(&bomb).is_err());
+    }
 }

@@ -93,7 +93,8 @@ impl Foreach {
         };
         let hashed = |text: &str| format!("{:016x}", twox_hash::XxHash64::oneshot(0, text.as_bytes()));
         match named {
-            Value::String(text) if !self.hash_string_id => {
+            // Names are shown everywhere, so they must not contain a password.
+            Value::String(text) if !self.hash_string_id && alloy_config::hide_passwords(text) == **text => {
                 let safe: String =
                     text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
                 if safe.len() > NAME_BYTES_MAX { hashed(text) } else { safe }

@@ -6,6 +6,7 @@ use http::Uri;
 
 use super::target_labels::TargetLabels;
 use alloy_component::Target;
+use alloy_config::hide_passwords;
 use alloy_http::escape;
 
 /// A target that is ready to be scraped.
@@ -15,7 +16,7 @@ pub struct Spec {
     pub key: u64,
     /// The page's URL. A target whose labels do not give a valid URL is down.
     pub url: Result<Uri, UrlError>,
-    /// The URL as human-readable text.
+    /// The URL as human-readable text, without passwords.
     pub name: Arc<str>,
     /// The labels of the target's samples.
     pub labels: TargetLabels,
@@ -98,7 +99,7 @@ impl Spec {
             |name: &str| (name != "job" || own("job").is_some()) && !excluded.iter().any(|one| one == name);
         Ok(Spec {
             key: target.key_without(&excluded),
-            name: name.into(),
+            name: hide_passwords(&name).into(),
             url: url.map_err(|reason: String| UrlError(reason.into())),
             labels: TargetLabels::new(own_labels.chain(added)).with_lane_of(counts),
         })

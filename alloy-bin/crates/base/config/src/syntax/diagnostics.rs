@@ -4,13 +4,13 @@
 //! Error: main.alloy:2:2: unrecognized attribute name "urll"
 //!
 //! 1 | endpoint {
-//! 2 |     urll = "http://localhost"
+//! 2 |     urll = "****************"
 //!   |     ^^^^
 //!   = did you mean "url"?
 //! 3 | }
 //! ```
 
-use super::hiding::without_secrets;
+use super::hiding::Hidden;
 use super::source::{SourceId, Sources, Span};
 use std::collections::BTreeMap;
 
@@ -121,20 +121,21 @@ impl Diagnostics {
     }
 
     /// Returns the human-readable text of all messages, ordered by position. It ends with a line
-    /// end, unless there are no messages. String literals of attributes whose names suggest a
-    /// secret are shown as stars.
+    /// end, unless there are no messages. Comments, and string literals that are not known to
+    /// be harmless, are shown as stars.
     pub fn render(&self, sources: &Sources) -> String {
         // If there are too many messages, warnings are left out first.
         let mut sorted: Vec<&Diagnostic> = self.list.iter().collect();
         sorted.sort_by_key(|diagnostic| (diagnostic.severity == Severity::Warning, diagnostic.span));
         let mut first: Vec<&Diagnostic> = sorted.iter().copied().take(SHOWN_MAX).collect();
         first.sort_by_key(|diagnostic| diagnostic.span);
-        let mut shown: BTreeMap<SourceId, String> = BTreeMap::new();
+        let mut shown: BTreeMap<SourceId, Hidden<'_>> = BTreeMap::new();
         let mut texts = Vec::new();
         for diagnostic in first {
             let source = diagnostic.span.source;
-            let text = shown.entry(source).or_insert_with(|| without_secrets(sources, source));
-            texts.push(render_one(diagnostic, sources, text));
+            let text = shown.entry(source).or_insert_with(|| Hidden::new(sources, source));
+            let text = render_one(diagnostic, sources, &text.for_message(diagnostic));
+            texts.push(crate::without_password(&text));
         }
         if sorted.len() > SHOWN_MAX {
             texts.push(format!("... and {} more\n", sorted.len() - SHOWN_MAX));

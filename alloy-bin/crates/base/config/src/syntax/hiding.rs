@@ -1,59 +1,110 @@
-//! Hides secrets in source texts. Messages show the text without the values of attributes whose
-//! names suggest a secret, and without passwords in URLs. Support bundles contain only the
-//! structure of the text.
+//! Hides secrets in source texts. Any string literal and any comment may contain one, so messages show only the literals
+//! that are known to be harmless. Support bundles contain only the structure of the text.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
-use super::lexer::{TokenKind, lex};
+use super::diagnostics::Diagnostic;
+use super::lexer::{Token, TokenKind, lex};
+use super::parser::parse;
 use super::source::{SourceId, Sources};
+use crate::hide_passwords;
 
-/// Parts of attribute names whose values must not appear in a log. Names with one of the
-/// `PUBLIC_ENDS` are excluded: the path or address from which a secret is read is no secret.
-const SECRET_NAMES: [&str; 11] = [
-    "password",
-    "passphrase",
-    "secret",
-    "token",
-    "credential",
-    "authorization",
-    "cookie",
-    "api_key",
-    "api-key",
-    "key_pem",
-    "private_key",
-];
-const PUBLIC_ENDS: [&str; 5] = ["_file", "_path", "_url", "_type", "_name"];
+/// A source text with stars instead of what may be secret. Lines and bytes have the same positions as in the source.
+pub(super) struct Hidden<'s> {
+    source: &'s str,
+    shown: String,
+    /// The literals that are hidden, with their quotes.
+    literals: Vec<Range<usize>>,
+    has_syntax_errors: bool,
+}
 
-/// Returns the text with the string literals of such attributes replaced by stars. Literals in
-/// calls stay unchanged, as in `sys.env("NAME")`.
-pub(super) fn without_secrets(sources: &Sources, source: SourceId) -> String {
-    let text = sources.text(source);
-    let tokens = lex(sources, source).tokens;
-    let mut shown = text.as_bytes().to_vec();
-    let (mut is_secret, mut calls) = (false, 0_usize);
-    for (index, token) in tokens.iter().enumerate() {
-        match token.kind {
-            TokenKind::Assign => {
-                let name = index.checked_sub(1).map(|before| tokens[before].span);
-                is_secret = name.is_some_and(|name| sounds_secret(&text[name.start..name.end]));
+impl<'s> Hidden<'s> {
+    pub(super) fn new(sources: &'s Sources, id: SourceId) -> Self {
+        let source = sources.text(id);
+        let lexed = lex(sources, id);
+        let mut shown = source.as_bytes().to_vec();
+        let mut hide = |range: Range<usize>| {
+            shown[range]
+                .iter_mut()
+                .filter(|byte| !matches!(byte, b'\n' | b'\r'))
+                .for_each(|byte| *byte = b'*');
+        };
+        let (mut literals, mut value_start) = (Vec::new(), None);
+        for (index, token) in lexed.tokens.iter().enumerate() {
+            let range = token.span.start..token.span.end;
+            let text = &source[range.clone()];
+            match token.kind {
+                TokenKind::Assign => value_start = value_start.or(Some(range.end)),
+                TokenKind::Terminator => value_start = None,
+                TokenKind::String | TokenKind::RawString if is_harmless(source, &lexed.tokens, index) => {}
+                TokenKind::String | TokenKind::RawString if is_closed(text) => {
+                    hide(range.start + 1..range.end - 1);
+                    literals.push(range);
+                }
+                // With a quote too many or too few, the other tokens of the value may be parts of the secret.
+                TokenKind::String | TokenKind::RawString => {
+                    let value = &source[value_start.take().unwrap_or(range.start)..range.end];
+                    let content = value.trim_start();
+                    hide(
+                        range.end - content.strip_prefix(['"', '`', '\'']).unwrap_or(content).len()
+                            ..range.end,
+                    );
+                }
+                // Typographic quotes do not make a literal.
+                TokenKind::Illegal if text.starts_with(['\u{201c}', '\u{201e}', '\u{2018}']) => {
+                    let rest = &source[range.end..];
+                    hide(range.end..range.end + rest.find('\n').unwrap_or(rest.len()));
+                }
+                TokenKind::Illegal if text.chars().nth(1).is_some() => hide(range),
+                _ => {}
             }
-            TokenKind::Terminator => (is_secret, calls) = (false, 0),
-            TokenKind::OpenParen => calls += 1,
-            TokenKind::CloseParen => calls = calls.saturating_sub(1),
-            TokenKind::String | TokenKind::RawString if is_secret && calls == 0 => {
-                let content = token.span.start + 1..token.span.end;
-                let quoted = matches!(shown[content.end - 1], b'"' | b'`' | b'\'') && !content.is_empty();
-                let content = content.start..content.end - usize::from(quoted);
-                shown[content].iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b'*');
-            }
-            TokenKind::String | TokenKind::RawString => {
-                let password = password_in_url(&text[token.span.start..token.span.end]).unwrap_or_default();
-                shown[token.span.start..][password].fill(b'*');
-            }
-            _ => {}
         }
+        for comment in &lexed.comments {
+            hide((comment.span.start + 2).min(comment.span.end)..comment.span.end);
+        }
+        let shown = String::from_utf8(shown).expect("whole characters became stars");
+        Hidden { source, shown, literals, has_syntax_errors: parse(sources, id).1.has_errors() }
     }
-    String::from_utf8(shown).expect("whole characters became stars")
+
+    /// Returns the text for one message. The literal at which it points is shown if the decoder of the argument has read it as
+    /// plain text: then the message quotes it, or points into it, as into a template.
+    pub(super) fn for_message(&self, diagnostic: &Diagnostic) -> Cow<'_, str> {
+        let Diagnostic { span, message, .. } = diagnostic;
+        let literal = self.literals.get(self.literals.partition_point(|literal| literal.end <= span.start));
+        let is_plain = |literal: &&Range<usize>| {
+            let text = &self.source[(*literal).clone()];
+            let is_read = literal.start < span.start || literal.start < span.end && message.contains(text);
+            is_read && !self.has_syntax_errors && hide_passwords(text) == text
+        };
+        let Some(literal) = literal.filter(is_plain) else { return Cow::Borrowed(&self.shown) };
+        let mut shown = self.shown.clone();
+        shown.replace_range(literal.clone(), &self.source[literal.clone()]);
+        Cow::Owned(shown)
+    }
+}
+
+fn is_closed(literal: &str) -> bool {
+    literal.len() > 1 && literal.as_bytes().first() == literal.as_bytes().last()
+}
+
+/// Returns true if the literal at this index is a name, a duration or a size.
+fn is_harmless(source: &str, tokens: &[Token], index: usize) -> bool {
+    let at = |offset: isize| tokens.get(index.checked_add_signed(offset)?);
+    let kind = |offset| at(offset).map(|token| token.kind);
+    let text = |offset| at(offset).map_or("", |token| &source[token.span.start..token.span.end]);
+    if !is_closed(text(0)) {
+        return false;
+    }
+    let content = &text(0)[1..text(0).len() - 1];
+    let is_label = kind(-1) == Some(TokenKind::Ident) && kind(1) == Some(TokenKind::OpenBrace);
+    let is_key = kind(1) == Some(TokenKind::Assign) && matches!(text(-1), "{" | ",");
+    let is_variable = text(-2) == "env" && text(-1) == "(";
+    let is_index = kind(-2) == Some(TokenKind::Ident) && text(-3) == "." && text(-1) == "[";
+    let unit = content.trim_start_matches(|c: char| c.is_ascii_digit());
+    let is_amount = (1..=4).contains(&(content.len() - unit.len()))
+        && ["ms", "s", "m", "h", "d", "KiB", "MiB", "GiB", "KB", "MB", "GB"].contains(&unit);
+    is_label || is_key || is_variable || is_index || is_amount
 }
 
 /// Returns the text without comments, and with `"..."` instead of string literals, because they may
@@ -97,19 +148,6 @@ impl Sources {
     }
 }
 
-/// Returns the range of the password in a text such as `"https://me:password@host/"`.
-fn password_in_url(text: &str) -> Option<Range<usize>> {
-    let host = text.find("://")? + 3;
-    let end = text[host..].find(['/', '?', '#']).map_or(text.len(), |length| host + length);
-    let at = host + text[host..end].rfind('@')?;
-    Some(host + text[host..at].find(':')? + 1..at)
-}
-
-fn sounds_secret(name: &str) -> bool {
-    let name = name.trim_matches('"').to_ascii_lowercase();
-    SECRET_NAMES.iter().any(|part| name.contains(part)) && !PUBLIC_ENDS.iter().any(|end| name.ends_with(end))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,7 +155,7 @@ mod tests {
     fn check(text: &str, expected: &str) {
         let mut sources = Sources::default();
         let id = sources.add("test.alloy", text);
-        assert_eq!(without_secrets(&sources, id), expected, "{text}");
+        assert_eq!(Hidden::new(&sources, id).shown, expected, "{text}");
     }
 
     #[test]
@@ -130,23 +168,52 @@ mod tests {
     }
 
     #[test]
-    fn values_of_secret_names_are_stars() {
-        check("password = \"hunter2\"", "password = \"*******\"");
-        check("a = 1\nbearer_token=\"x\" // y", "a = 1\nbearer_token=\"*\" // y");
+    fn literals_are_stars_unless_they_are_known_to_be_harmless() {
+        check("anything = \"hunter2\"", "anything = \"*******\"");
+        check("a = 1\nb=\"x\" // c = \"y\"", "a = 1\nb=\"*\" //********");
         check(
-            "headers = {\"Authorization\" = [\"Bearer x\", \"y\"], a = \"b\"}",
-            "headers = {\"Authorization\" = [\"********\", \"*\"], a = \"b\"}",
+            "a = {\"apikey\" = [\"Bearer x\", \"y\"], a = \"b\"}",
+            "a = {\"apikey\" = [\"********\", \"*\"], a = \"*\"}",
         );
-        check("key_pem = `a\nb`\nurl = \"x\"", "key_pem = `*\n*`\nurl = \"x\"");
+        check("key_pem = `a\nb`\nurl = \"x\"", "key_pem = `*\n*`\nurl = \"*\"");
         check(
-            "secret = \"p\u{e4}\" + sys.env(\"NAME\") + \"z\"",
-            "secret = \"***\" + sys.env(\"NAME\") + \"*\"",
+            "a = \"p\u{e4}\" + coalesce(sys.env(\"NAME\"), \"z\")",
+            "a = \"***\" + coalesce(sys.env(\"NAME\"), \"*\")",
         );
-        check("password_file = \"/x\"\ntoken_url = \"/y\"", "password_file = \"/x\"\ntoken_url = \"/y\"");
-        check("password = \"open\nb = \"c\"", "password = \"****\nb = \"c\"");
+        check(
+            "a \"b\" { c = [\"10s\", \"1MiB\", \"1234\", d.e[\"f\"]] }",
+            "a \"b\" { c = [\"10s\", \"1MiB\", \"****\", d.e[\"f\"]] }",
+        );
+        check("password = \"open\nb = \"c\"", "password = \"****\nb = \"*\"");
+        check("password = open\"\nb = 1", "password = *****\nb = 1");
+        check("password = \"a\"b\"", "password = \"****");
         check("password = \"", "password = \"");
         check("password = \"\"", "password = \"\"");
-        check("url = f(\"http://me:a:b@c@h/d:e@f\")", "url = f(\"http://me:*****@h/d:e@f\")");
-        check("url = \"http://me@h:1/\" // a:b@c", "url = \"http://me@h:1/\" // a:b@c");
+        check("url = f(\"http://me:b@h\")", "url = f(\"*************\")");
+    }
+
+    #[test]
+    fn a_mistake_in_the_quotes_or_signs_around_a_secret_does_not_show_it() {
+        for text in ["a \"hush-1\"\n", "a = \"b\"hush\"\n", "a = \u{201c}hush\u{201d}\n", "a: \"hush\"\n"] {
+            let mut sources = Sources::default();
+            let id = sources.add("test.alloy", text);
+            let shown = parse(&sources, id).1.render(&sources);
+            assert!(shown.starts_with("Error") && !shown.contains("hush"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn a_message_shows_a_literal_that_was_read_as_plain_text() {
+        let shown = |text: &str, at: Range<usize>, message: &str| {
+            let mut sources = Sources::default();
+            let source = sources.add("test.alloy", text);
+            let span = super::super::Span { source, start: at.start, end: at.end };
+            Hidden::new(&sources, source).for_message(&Diagnostic::error(span, message)).into_owned()
+        };
+        assert_eq!(shown("a = \"bc\"\nd = \"e\"", 4..8, "\"bc\" is wrong"), "a = \"bc\"\nd = \"*\"");
+        assert_eq!(shown("a = \"bc\"", 6..7, "wrong"), "a = \"bc\"");
+        assert_eq!(shown("a = \"bc\"", 4..8, "wrong"), "a = \"**\"");
+        assert_eq!(shown("a = \"b\\c\"", 6..8, "unknown escape"), "a = \"***\"");
+        assert_eq!(shown("a = \"b:c@d\"", 6..7, "wrong"), "a = \"*****\"");
     }
 }

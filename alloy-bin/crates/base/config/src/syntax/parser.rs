@@ -178,7 +178,8 @@ impl<'a> Parser<'a> {
     /// because its content may have other errors.
     fn label(&mut self, token: Token) -> Ident {
         let text = self.string_value(token);
-        if !is_identifier(&text) {
+        // Without a brace, the text may be the secret value of an attribute whose `=` is missing.
+        if !is_identifier(&text) && self.kind() == TokenKind::OpenBrace {
             let message = format!("expected block label to be a valid identifier, got {text:?}");
             let hint = "letters, digits and _, not beginning with a digit";
             self.diagnostics.push(Diagnostic::error(token.span, message).with_hint(Some(hint.to_owned())));
@@ -396,6 +397,8 @@ impl<'a> Parser<'a> {
         let got = match token.kind {
             TokenKind::EndOfFile => "the end of the file".to_owned(),
             TokenKind::Terminator => "the end of the line".to_owned(),
+            // A name right behind a quote may be the rest of a secret.
+            TokenKind::Ident if self.text[..token.span.start].ends_with(['"', '`']) => "a name".to_owned(),
             TokenKind::Ident | TokenKind::Keyword => self.text_of(token).to_owned(),
             TokenKind::Integer | TokenKind::Float => "a number".to_owned(),
             TokenKind::String | TokenKind::RawString => "a string".to_owned(),
