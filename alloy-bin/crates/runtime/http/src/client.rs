@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
@@ -12,12 +12,10 @@ use super::aws::Signer;
 use super::credentials::Authorizer;
 use super::names::Names;
 use super::options::HttpClientOptions;
+use super::redirect::{REDIRECTS_MAX, is_same_origin, location, remove_secret_headers, resolve};
 use super::repeat::Repeat;
 use super::round_robin::RoundRobin;
 use super::transport::Transport;
-
-/// The most redirects that are followed in a row, as in Go.
-const REDIRECTS_MAX: usize = 10;
 
 /// The `User-Agent` of every request.
 pub(super) static USER_AGENT: HeaderValue =
@@ -64,21 +62,21 @@ impl HttpClient {
     ///
     /// Redirects are followed with the same method and body, as RFC 9110 (section 15.4) prefers for
     /// all but 303. So a push to an endpoint that has moved arrives. Configured headers and
-    /// credentials are sent only to the first host.
+    /// credentials are sent only to the first origin.
     pub async fn send(&self, request: Request<Bytes>) -> anyhow::Result<Response<Incoming>> {
         let client = &*self.0;
         let (mut parts, body) = request.into_parts();
         parts.headers.entry(header::USER_AGENT).or_insert_with(|| USER_AGENT.clone());
         let first = parts.uri.clone();
         for redirects in 0..=REDIRECTS_MAX {
-            let is_trusted = same_host(&first, &parts.uri);
+            let is_trusted = is_same_origin(&first, &parts.uri);
             let credentials = if is_trusted { client.authorizer.value().await? } else { None };
             let mut hop = Request::from_parts(parts.clone(), ());
             if is_trusted {
                 hop.headers_mut().extend(client.headers.clone());
                 hop.headers_mut().extend(credentials.clone().map(|value| (header::AUTHORIZATION, value)));
             } else {
-                remove_credentials(hop.headers_mut());
+                remove_secret_headers(hop.headers_mut());
             }
             let signer = client.signer.as_ref().filter(|_| is_trusted);
             if let Some(signer) = signer {
@@ -102,7 +100,7 @@ impl HttpClient {
             if let Some(signer) = signer.filter(|_| response.status() == StatusCode::FORBIDDEN) {
                 signer.refused().await;
             }
-            match redirect(&response, &parts.method).filter(|_| client.follow_redirects) {
+            match location(&response, &parts.method).filter(|_| client.follow_redirects) {
                 None => return Ok(response),
                 Some(location) => {
                     parts.uri = resolve(&parts.uri, location).context("a redirect leads nowhere")?
@@ -120,65 +118,6 @@ struct Redirected;
 /// Returns true if the client has followed a redirect to get this response.
 pub fn is_redirected(response: &Response<Incoming>) -> bool {
     response.extensions().get::<Redirected>().is_some()
-}
-
-/// Removes the headers of a request that another host must not see. The name of the tenant is no credential, and
-/// without it data could be stored for another tenant.
-fn remove_credentials(headers: &mut HeaderMap) {
-    let is_secret = |(name, value): &(&HeaderName, &HeaderValue)| match name.as_str() {
-        "authorization" | "cookie" => true,
-        "x-scope-orgid" => false,
-        _ => value.is_sensitive(),
-    };
-    let secret: Vec<HeaderName> = headers.iter().filter(is_secret).map(|(name, _)| name.clone()).collect();
-    for name in secret {
-        headers.remove(name);
-    }
-}
-
-/// Returns the location of a redirect that may be followed with this method.
-fn redirect<'r>(response: &'r Response<Incoming>, method: &Method) -> Option<&'r str> {
-    let repeated = matches!(response.status().as_u16(), 301 | 302 | 307 | 308);
-    let to_read =
-        response.status() == StatusCode::SEE_OTHER && (method == Method::GET || method == Method::HEAD);
-    if !repeated && !to_read {
-        return None;
-    }
-    response.headers().get(header::LOCATION)?.to_str().ok()
-}
-
-/// Resolves a location relative to the URL of the request. `../` is not resolved: servers that
-/// redirect send a complete URL or a complete path.
-fn resolve(base: &Uri, location: &str) -> anyhow::Result<Uri> {
-    let location = location.split('#').next().unwrap_or_default();
-    // The query of a login page often has a whole URL.
-    if location.split_once("://").is_some_and(|(scheme, _)| !scheme.contains(['/', '?'])) {
-        return parse_url(location).map_err(anyhow::Error::msg);
-    }
-    let scheme = base.scheme_str().unwrap_or("http");
-    let authority = base.authority().map(ToString::to_string).unwrap_or_default();
-    let whole = match location.strip_prefix("//") {
-        Some(other) => format!("{scheme}://{other}"),
-        None if location.starts_with('/') => format!("{scheme}://{authority}{location}"),
-        None if location.starts_with('?') => format!("{scheme}://{authority}{}{location}", base.path()),
-        None => {
-            let folder = base.path().rfind('/').map_or("/", |slash| &base.path()[..=slash]);
-            format!("{scheme}://{authority}{folder}{location}")
-        }
-    };
-    parse_url(&whole).map_err(anyhow::Error::msg)
-}
-
-/// True if credentials for the first URL may also be sent to the next one: the server is the same,
-/// and the connection is at least as secure.
-fn same_host(first: &Uri, next: &Uri) -> bool {
-    let port = |uri: &Uri| uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-    let same = first.host() == next.host() && first.scheme() == next.scheme() && port(first) == port(next);
-    // Most redirects go from http to https on the same host.
-    let safer = first.host() == next.host()
-        && first.scheme_str() == Some("http")
-        && next.scheme_str() == Some("https");
-    same || safer
 }
 
 /// Parses the URL of a server: `http` or `https`, with a host. The error is human-readable and

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `options.rs` | the options of a client: attributes and blocks that are the same for all components |
 //! | `client.rs` | the client: headers, authorization, redirects |
+//! | `redirect.rs` | which redirects are followed, and what another origin may see |
 //! | `failure.rs` | the reasons for a request without an answer |
 //! | `grpc.rs` | unary calls of gRPC |
 //! | `aws/` | signatures for AWS, and the keys for them |
@@ -41,6 +42,7 @@ mod oauth2;
 mod options;
 mod parts;
 mod polled_url;
+mod redirect;
 mod repeat;
 mod round_robin;
 mod sockets;
@@ -62,6 +64,7 @@ pub use lenient::{HEADERS_MAX, Lenient, http1_client};
 pub use options::{Credentials, HttpClientOptions, OAuth2Options, Text, TlsOptions, checked_url};
 pub use parts::{ClientParts, addresses};
 pub use polled_url::PolledUrl;
+pub use redirect::{is_same_origin, remove_secret_headers};
 pub use tls::{certificates, own_certificate, private_key};
 
 #[cfg(test)]

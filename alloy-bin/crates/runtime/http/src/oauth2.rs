@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::Full;
+use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 
@@ -13,6 +14,7 @@ use super::client::{USER_AGENT, escape, read};
 use super::credentials::{basic, sensitive};
 use super::failure::{BadCredentials, Failure};
 use super::options::OAuth2Options;
+use super::redirect::{REDIRECTS_MAX, is_same_origin, location, resolve};
 use super::repeat::Repeat;
 use super::transport::Transport;
 use super::watched::Watched;
@@ -122,6 +124,28 @@ impl OAuth2 {
         }
     }
 
+    /// Sends the form. It may contain the secret, so redirects are followed only within the origin.
+    async fn post(&self, headers: &HeaderMap, form: &Bytes) -> anyhow::Result<Response<Incoming>> {
+        let mut url = self.options.token_url.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let make = || {
+                let mut request = Request::new(Full::new(form.clone()));
+                *request.method_mut() = Method::POST;
+                *request.uri_mut() = url.clone();
+                *request.headers_mut() = headers.clone();
+                request
+            };
+            // An additional token does no harm, so the request may be repeated.
+            let response = self.transport.request(Repeat::Harmless, make).await?;
+            let next = location(&response, &Method::POST).and_then(|next| resolve(&url, next).ok());
+            match next.filter(|next| is_same_origin(&self.options.token_url, next)) {
+                Some(next) => url = next,
+                None => return Ok(response),
+            }
+        }
+        Err(anyhow!("stopped after {REDIRECTS_MAX} redirects"))
+    }
+
     async fn ask(&self, secret: &str, style: Style) -> anyhow::Result<Token> {
         let OAuth2Options { client_id, scopes, token_url, endpoint_params, .. } = &self.options;
         let scope = scopes.join(" ");
@@ -144,18 +168,9 @@ impl OAuth2 {
         if style == Style::Header {
             headers.insert(header::AUTHORIZATION, basic(&escape(client_id), &escape(secret))?);
         }
-        let make = || {
-            let mut request = Request::new(Full::new(form.clone()));
-            *request.method_mut() = Method::POST;
-            *request.uri_mut() = token_url.clone();
-            *request.headers_mut() = headers.clone();
-            request
-        };
         let asked = Instant::now();
-        // An additional token does no harm, so the request may be repeated.
         let response = self
-            .transport
-            .request(Repeat::Harmless, make)
+            .post(&headers, &form)
             .await
             .with_context(|| format!("cannot ask {token_url} for a token"))?;
         let status = response.status();

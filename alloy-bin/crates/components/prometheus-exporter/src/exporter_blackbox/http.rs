@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use alloy_go_compat::address::host_and_port;
-use alloy_http::ClientParts;
+use alloy_http::{ClientParts, is_same_origin, remove_secret_headers};
 use anyhow::{Context, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -83,7 +83,9 @@ async fn first(target: &str, http: &HttpProbe, hostname: Option<&str>) -> anyhow
         if name.eq_ignore_ascii_case("host") {
             host = Some(value.to_owned());
         } else {
-            headers.insert(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_str(value)?);
+            let mut value = HeaderValue::from_str(value)?;
+            value.set_sensitive(true);
+            headers.insert(HeaderName::from_bytes(name.as_bytes())?, value);
         }
     }
     if let Some(authorization) = take_credentials(&mut url) {
@@ -132,21 +134,24 @@ async fn follow(
 ) -> anyhow::Result<(Method, Answer)> {
     let follows = http.no_follow_redirects.map_or(parts.follows_redirects(), |stays| !stays);
     let mut cookies = Cookies::default();
-    let first = visit.url.clone();
+    let origin = |url: &Url| url.origin().ascii_serialization().parse::<http::Uri>();
+    let first = origin(&visit.url)?;
     for redirects in 0_usize.. {
         figures.set(REDIRECTS, redirects as f64);
         let (url, method) = (visit.url.clone(), visit.method.clone());
         let (headers, body) = (visit.headers.clone(), visit.body.clone());
         let (address, host, server_name) = (visit.address, visit.host.clone(), visit.server_name.clone());
-        let is_trusted = url.host_str() == first.host_str();
+        let is_trusted = is_same_origin(&first, &origin(&url)?);
+        if !is_trusted {
+            remove_secret_headers(&mut visit.headers);
+            visit.headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+        }
         if let Some(cookies) = cookies.added_to(&url, visit.headers.get(header::COOKIE)) {
             visit.headers.insert(header::COOKIE, cookies);
         }
         let authorization = if is_trusted { parts.authorization().await? } else { None };
         if let Some(authorization) = &authorization {
             visit.headers.insert(header::AUTHORIZATION, authorization.clone());
-        } else if !is_trusted {
-            visit.headers.remove(header::AUTHORIZATION);
         }
         let answer = visit.send(parts, figures).await?;
         if let Some(authorization) =
