@@ -170,7 +170,7 @@ impl Api {
             let (code, pause) =
                 (response.status().as_u16(), retry_after(response.status(), response.headers()));
             let body = read(response, STATUS_BYTES_MAX).await.unwrap_or_default();
-            if let Some(pause) = pause.filter(|pause| waited + *pause <= RETRY_AFTER_MAX) {
+            if let Some(pause) = pause.filter(|pause| waited.saturating_add(*pause) <= RETRY_AFTER_MAX) {
                 tokio::time::sleep(pause).await;
                 waited += pause;
                 continue;

@@ -144,3 +144,24 @@ async fn what_nobody_needs_is_no_change() {
     assert!(!Arc::ptr_eq(&store, &api.store::<Thing>(Selection::default())));
     assert!(Arc::ptr_eq(&api, &Api::shared(&Access::at(&server.url())).unwrap()));
 }
+
+#[tokio::test]
+async fn the_pauses_grow_while_each_watch_ends_with_an_error() {
+    for code in [410, 429] {
+        let error = event("ERROR", &format!(r#"{{"code": {code}, "message": "no"}}"#));
+        let (list, watch) = (("limit=", 200, list(1, "", &[])), ("watch=true", 200, error));
+        let script = match code {
+            410 => vec![list.clone(), watch.clone(), list.clone(), watch.clone(), list, watch],
+            _ => vec![list, watch.clone(), watch.clone(), watch],
+        };
+        let (api, _server) = api(script).await;
+        let mut watcher = Watcher::<Thing>::new(api, Selection::default(), None);
+        let (started, mut watches) = (std::time::Instant::now(), 0);
+        while watches < 3 {
+            watches += usize::from(matches!(watcher.next().await, Change::Reached(_)));
+        }
+        // The shortest pauses are none and 500 ms after 410, and 250 and 500 ms after other errors.
+        let least = Duration::from_millis(if code == 410 { 500 } else { 750 });
+        assert!(started.elapsed() >= least, "{code}: {:?}", started.elapsed());
+    }
+}

@@ -23,6 +23,8 @@ const WATCH_S: std::ops::Range<u64> = 300..600;
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// A watch that ends within this time is followed by a pause.
 const SHORT_WATCH: Duration = Duration::from_secs(1);
+/// After a watch has lasted for this time, the pauses begin anew.
+const STABLE_WATCH: Duration = Duration::from_secs(10);
 
 /// A change of the selected objects. Each object comes with the version at which it changed.
 #[derive(Debug)]
@@ -114,11 +116,15 @@ impl<T: Object> Watcher<T> {
     pub async fn next(&mut self) -> Change<T> {
         loop {
             self.backoff.wait().await;
-            match self.step().await {
-                Ok(Some(change)) => {
-                    self.backoff.reset();
-                    return change;
-                }
+            let watched_since =
+                if let State::Watching { since, .. } = self.state { Some(since) } else { None };
+            let step = self.step().await;
+            // A list or the start of a watch is no success: a server may grant both, and end each watch at once.
+            if watched_since.is_some_and(|since| since.elapsed() >= STABLE_WATCH) {
+                self.backoff.reset();
+            }
+            match step {
+                Ok(Some(change)) => return change,
                 Ok(None) => {}
                 Err(problem) => {
                     self.handle(&problem);
@@ -203,6 +209,7 @@ impl<T: Object> Watcher<T> {
             "the API server has forgotten the last version, listing anew"
         );
         self.state = State::List(None);
+        self.backoff.fail_after_first();
         Ok(None)
     }
 
@@ -275,6 +282,11 @@ impl Backoff {
         self.failures += 1;
         let by_chance = (random() % 1000) as f64 / 1000.0;
         self.until = Some(Instant::now() + pause.mul_f64(0.5 + by_chance));
+    }
+
+    /// Does the same, but the first failure needs no pause.
+    fn fail_after_first(&mut self) {
+        if self.failures == 0 { self.failures = 1 } else { self.fail() }
     }
 
     /// Resets the pauses after a success.
