@@ -49,6 +49,9 @@ pub fn run(flags: RunFlags) -> anyhow::Result<ExitCode> {
 }
 
 pub(crate) fn run_with(flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode> {
+    if let Some(bytes) = more.memory_budget {
+        alloy_system::memory::Budget::set_shared(bytes);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::config::parse_duration;
+use crate::config::{ByteSize, parse_duration};
 use crate::outbox::{self, MaxSize};
 use crate::ownership::{BACKLOG_WAIT, ClusterFlags};
 use alloy_server::PathPrefix;
@@ -79,6 +79,10 @@ pub(crate) struct MoreFlags {
     /// The time from SIGTERM in which a member sends its logs or hands them to other members.
     #[arg(long = "cluster.leave-timeout", value_name = "DURATION", default_value = "25s", value_parser = duration)]
     pub(crate) leave_timeout: Duration,
+    /// The memory for the data that receivers and scrapes read, decompress and pass on [default: half of the container's limit
+    /// or of the machine's memory, at most 1GiB].
+    #[arg(long = "memory.budget", value_name = "SIZE", value_parser = budget)]
+    pub(crate) memory_budget: Option<usize>,
 }
 
 impl Default for MoreFlags {
@@ -89,6 +93,7 @@ impl Default for MoreFlags {
             advertise_interfaces: Vec::new(),
             backlog_wait: BACKLOG_WAIT,
             leave_timeout: Duration::from_secs(25),
+            memory_budget: None,
         }
     }
 }
@@ -98,6 +103,11 @@ fn duration(text: &str) -> Result<Duration, &'static str> {
     found
         .filter(|found| *found <= Duration::from_hours(24 * 30))
         .ok_or("expected a duration such as 30s or 5m, at most 720h")
+}
+
+fn budget(text: &str) -> Result<usize, &'static str> {
+    let bytes = ByteSize::parse(text).and_then(|size| usize::try_from(size.0).ok());
+    bytes.filter(|bytes| *bytes >= 16 << 20).ok_or("expected a size such as 256MiB, at least 16MiB")
 }
 
 impl RunFlags {

@@ -55,29 +55,41 @@ const SNAPPY_FRAMES: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 
 /// Decompresses the body. The result has at most `bytes_max` bytes.
 pub fn unpack(body: Bytes, compression: Compression, bytes_max: usize) -> Result<Bytes, UnpackError> {
+    unpack_within(body, compression, bytes_max, &mut |_| true)
+}
+
+/// Decompresses the body, and asks `may_grow_to` before the result takes more memory. A refusal ends the work with
+/// [`UnpackError::TooLong`].
+pub fn unpack_within(
+    body: Bytes,
+    compression: Compression,
+    bytes_max: usize,
+    may_grow_to: &mut dyn FnMut(usize) -> bool,
+) -> Result<Bytes, UnpackError> {
+    let mut read = |decoder: &mut dyn Read| read(decoder, body.len(), bytes_max, may_grow_to);
     match compression {
         Compression::None if body.len() > bytes_max => Err(UnpackError::TooLong(bytes_max)),
         Compression::None => Ok(body),
         // An empty stream of frames may have no frame at all.
         Compression::Snappy if body.is_empty() => Ok(body),
-        Compression::Gzip => read(MultiGzDecoder::new(&body[..]), body.len(), bytes_max),
+        Compression::Gzip => read(&mut MultiGzDecoder::new(&body[..])),
         // In RFC 1950 the first byte names method 8, and the first two bytes are a multiple of 31.
         Compression::Deflate => match body.first_chunk::<2>() {
             Some(head) if head[0] & 15 == 8 && u16::from_be_bytes(*head).is_multiple_of(31) => {
-                read(ZlibDecoder::new(&body[..]), body.len(), bytes_max)
+                read(&mut ZlibDecoder::new(&body[..]))
             }
-            _ => read(DeflateDecoder::new(&body[..]), body.len(), bytes_max),
+            _ => read(&mut DeflateDecoder::new(&body[..])),
         },
         Compression::Zstd => {
             let mut decoder = zstd::Decoder::with_buffer(&body[..])?;
             decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-            read(decoder, body.len(), bytes_max)
+            read(&mut decoder)
         }
         Compression::Snappy if body.starts_with(SNAPPY_FRAMES) => {
-            read(snap::read::FrameDecoder::new(body.as_ref()), body.len(), bytes_max)
+            read(&mut snap::read::FrameDecoder::new(body.as_ref()))
         }
         Compression::Snappy => match snap::raw::decompress_len(&body) {
-            Ok(length) if length > bytes_max => Err(UnpackError::TooLong(bytes_max)),
+            Ok(length) if length > bytes_max || !may_grow_to(length) => Err(UnpackError::TooLong(bytes_max)),
             _ => {
                 let plain = snap::raw::Decoder::new().decompress_vec(&body);
                 Ok(plain.map_err(io::Error::from)?.into())
@@ -86,11 +98,27 @@ pub fn unpack(body: Bytes, compression: Compression, bytes_max: usize) -> Result
     }
 }
 
-fn read(decoder: impl Read, packed_bytes: usize, bytes_max: usize) -> Result<Bytes, UnpackError> {
+fn read(
+    decoder: &mut dyn Read,
+    packed_bytes: usize,
+    bytes_max: usize,
+    may_grow_to: &mut dyn FnMut(usize) -> bool,
+) -> Result<Bytes, UnpackError> {
+    let mut plain = Vec::new();
     // A guess that is large enough for most messages; the buffer grows if the message is longer.
-    let mut plain = Vec::with_capacity((packed_bytes * 4).min(bytes_max));
-    decoder.take(bytes_max as u64 + 1).read_to_end(&mut plain)?;
-    if plain.len() > bytes_max { Err(UnpackError::TooLong(bytes_max)) } else { Ok(plain.into()) }
+    let mut room = (packed_bytes * 4).max(4 << 10);
+    loop {
+        room = room.min(bytes_max.saturating_add(1));
+        if plain.len() > bytes_max || !may_grow_to(room) {
+            return Err(UnpackError::TooLong(bytes_max));
+        }
+        let more = room - plain.len();
+        plain.reserve_exact(more);
+        if decoder.take(more as u64).read_to_end(&mut plain)? < more {
+            return Ok(plain.into());
+        }
+        room = room.saturating_mul(2);
+    }
 }
 
 #[cfg(test)]
@@ -129,6 +157,15 @@ mod tests {
             assert_eq!(unpack(body.clone(), compression, text.len()).unwrap(), text, "{compression:?}");
             let error = unpack(body, compression, text.len() - 1).unwrap_err();
             assert!(matches!(error, UnpackError::TooLong(99_999)), "{compression:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn memory_is_asked_for_before_it_is_used() {
+        for (compression, body) in packed(&vec![b'x'; 100_000]).into_iter().skip(1) {
+            let within =
+                |room| unpack_within(body.clone().into(), compression, 1 << 20, &mut |bytes| bytes <= room);
+            assert!(within(99_999).is_err() && within(200_000).is_ok(), "{compression:?}");
         }
     }
 

@@ -25,6 +25,7 @@
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
 //! | `snappy.rs` | piece -> compressed block; many blocks -> one request body |
 //! | `compression.rs` | compressed bodies -> plain ones, within a size limit |
+//! | `elements.rs` | counts the elements of a message, to know its memory before it is decoded |
 //! | `series_list.rs` | choosing some series of a request |
 //! | `split.rs` | splitting a request body, for endpoints that refuse all of it because of one part |
 //!
@@ -42,6 +43,7 @@
 
 mod compression;
 mod content_type;
+mod elements;
 mod exposition;
 mod exposition_protobuf;
 mod go_json;
@@ -67,8 +69,9 @@ mod split;
 pub mod telemetry;
 pub mod wire;
 
-pub use compression::{Compression, UnpackError, unpack};
+pub use compression::{Compression, UnpackError, unpack, unpack_within};
 pub use content_type::{ContentTypeError, Escaping, Format, Protocol, accept_header};
+pub use elements::{json_elements, protobuf_elements};
 pub use exposition::{Outline, ParseError, TextFormat, parse_text};
 pub use exposition_protobuf::{Histograms, ProtobufError, parse_protobuf};
 pub use go_json::{go_json, go_number};

@@ -44,19 +44,22 @@ impl LokiPushEncoder {
 
     /// Splits the batch into batches whose encoded size is at most `bytes_max`. A line that is
     /// longer gets a batch of its own. The lines of a stream stay in order.
+    ///
+    /// Labels that fill half of a batch are repeated only after as many bytes of lines, so such batches are larger.
     pub fn cut(&self, batch: &LogBatch, bytes_max: usize) -> Vec<LogBatch> {
         let external: usize = self.external.iter().map(|(name, value)| label_len(name, value)).sum();
         let (mut batches, mut streams, mut bytes) = (Vec::new(), Vec::<LogStream>::new(), 0);
         for stream in &batch.streams {
             let labels = stream.labels.iter().map(|(name, value)| label_len(name, value)).sum::<usize>();
             let head = external + labels + 16;
-            let mut is_open = false;
+            let (mut is_open, mut lines) = (false, 0);
             for entry in &stream.entries {
                 let entry_bytes = entry_len(entry) + 6;
                 let wanted = entry_bytes + if is_open { 0 } else { head };
-                if bytes > 0 && bytes + wanted > bytes_max {
+                let is_mostly_labels = is_open && head > bytes_max / 2 && lines < head;
+                if bytes > 0 && bytes + wanted > bytes_max && !is_mostly_labels {
                     batches.push(batch.with_streams(std::mem::take(&mut streams)));
-                    (bytes, is_open) = (0, false);
+                    (bytes, is_open, lines) = (0, false, 0);
                 }
                 if !is_open {
                     streams.push(LogStream { labels: stream.labels.clone(), entries: Vec::new() });
@@ -64,6 +67,7 @@ impl LokiPushEncoder {
                     is_open = true;
                 }
                 bytes += entry_bytes;
+                lines += entry_bytes;
                 streams.last_mut().expect("opened above").entries.push(entry.clone());
             }
         }
@@ -267,6 +271,19 @@ mod tests {
     }
 
     /// The batches are a push of 8 MB, and lines of one stream that are longer than a part may be.
+    #[test]
+    fn long_labels_are_not_repeated_for_each_line() {
+        let labels = Labels::new([("a", "b".repeat(2000))]);
+        let streams = vec![LogStream { labels, entries: vec![LogEntry::new(1, "line"); 1000] }];
+        let parts = LokiPushEncoder::new(&Labels::new([("c", "d")]))
+            .cut(&LogBatch { streams, ..LogBatch::default() }, 1000);
+        assert!(
+            parts.len() < 20 && parts.iter().map(LogBatch::len).sum::<usize>() == 1000,
+            "{}",
+            parts.len()
+        );
+    }
+
     #[test]
     fn a_large_batch_is_cut_into_parts_that_are_no_longer_than_asked_for() {
         let check = |streams: Vec<LogStream>, bytes_max: usize| {

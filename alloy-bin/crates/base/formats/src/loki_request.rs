@@ -49,13 +49,17 @@ impl Room {
     }
 
     pub(super) fn take(&mut self) -> Result<(), LokiRequestError> {
-        self.left = self.left.checked_sub(1).ok_or(LokiRequestError::TooMany(self.most))?;
+        self.take_many(1)
+    }
+
+    fn take_many(&mut self, count: usize) -> Result<(), LokiRequestError> {
+        self.left = self.left.checked_sub(count).ok_or(LokiRequestError::TooMany(self.most))?;
         Ok(())
     }
 }
 
-/// Reads a protobuf request with at most `most` streams, lines and metadata pairs in total. Lines
-/// are slices of the body.
+/// Reads a protobuf request with at most `most` streams, labels, lines and metadata pairs in total.
+/// Lines are slices of the body.
 pub fn read_loki_push(body: &Bytes, most: usize) -> Result<Vec<PushedStream>, LokiRequestError> {
     let mut reader = Reader { body, room: Room::new(most) };
     let mut streams = Vec::new();
@@ -88,6 +92,8 @@ impl<'b> Reader<'b> {
                 _ => {}
             }
         }
+        // The first label belongs to the stream, and each further one follows a comma.
+        self.room.take_many(memchr::memchr_iter(b',', labels.as_bytes()).count())?;
         Ok(PushedStream { labels: read_labels(&labels), entries })
     }
 

@@ -59,6 +59,8 @@ impl From<Fault<'_>> for RemoteWriteError {
 /// family takes in addition to its encoded size.
 const SAMPLE_BYTES: usize = 24;
 const EXTRA_BYTES: usize = 256;
+/// The size up to which a series is read without a look at its memory, which is at most 64 times as much.
+const SMALL_SERIES_BYTES: usize = 4 << 10;
 
 /// Reads an uncompressed request. The batches take at most about `bytes_max` bytes of memory.
 /// Metadata is only read if `with_metadata` is set.
@@ -135,6 +137,9 @@ impl<'b> Reader<'b> {
 
     /// Adds the samples of a series. An invalid series is left out.
     fn series(&mut self, message: &'b [u8]) -> Result<(), RemoteWriteError> {
+        if message.len() > SMALL_SERIES_BYTES && Series::read_bytes(message, self.version) > self.left {
+            return Err(RemoteWriteError::TooLarge(self.bytes_max));
+        }
         let series = Series::read(message, self.version, &self.symbols)?;
         let label_bytes = series.label_bytes();
         let samples = series.samples.len() + series.histograms.len();

@@ -1,6 +1,7 @@
 //! Attributes that can be changed. Those that are not changed keep the bytes that were received.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use super::content::Content;
 use super::loki::pairs;
@@ -224,6 +225,27 @@ impl<'b> Attributes<'b> {
             Some(pair) if *pair.value.0 == *value.0 => return,
             Some(pair) => (pair.value, pair.received) = (value, &[]),
             None => self.pairs.push(Pair { name: Content::copy(name.as_bytes()), value, received: &[] }),
+        }
+        self.is_changed = true;
+    }
+
+    /// Sets many attributes, in a time that grows only with their number.
+    pub fn set_all<'n>(&mut self, pairs: impl ExactSizeIterator<Item = (&'n str, AnyValue<'b>)>) {
+        /// The number up to which a search of the list is faster than an index.
+        const FEW: usize = 32;
+        if pairs.len() <= FEW {
+            return pairs.for_each(|(name, value)| self.set(name, value));
+        }
+        let known = self.pairs.iter().enumerate().rev();
+        let mut places: HashMap<Cow<'n, [u8]>, usize> =
+            known.map(|(at, pair)| (pair.name.to_vec().into(), at)).collect();
+        for (name, value) in pairs {
+            let pair = Pair { name: Content::copy(name.as_bytes()), value, received: &[] };
+            let at = *places.entry(name.as_bytes().into()).or_insert(self.pairs.len());
+            match self.pairs.get_mut(at) {
+                Some(known) => *known = pair,
+                None => self.pairs.push(pair),
+            }
         }
         self.is_changed = true;
     }

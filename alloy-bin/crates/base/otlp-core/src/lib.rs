@@ -11,6 +11,7 @@
 //! | `part.rs`, `packing.rs`, `group.rs` | splits, joins and compresses messages |
 //! | `json.rs`, `to_json.rs`, `print.rs` | the JSON form, and text for people |
 //! | `prometheus.rs`, `from_prometheus.rs`, `loki.rs`, `from_loki.rs` | samples and log lines |
+//! | `expansion.rs` | the memory that components need for a message |
 //! | `reply.rs` | the responses of receivers |
 //!
 //! Invariant: this crate uses no async runtime, no files, no sockets and no clock.
@@ -20,6 +21,7 @@ mod attributes;
 mod build;
 mod content;
 mod edit;
+mod expansion;
 mod from_loki;
 mod from_prometheus;
 mod group;
@@ -52,6 +54,7 @@ pub use build::{
     NewScope, NewValue, new_otlp_logs, new_otlp_metrics,
 };
 pub use edit::{OtlpEditor, OtlpResource, edit_otlp, for_each_otlp_item, for_each_otlp_resource};
+pub use expansion::{expanded_otlp_bytes, otlp_expands_beyond};
 pub use from_loki::loki_to_otlp;
 pub use from_prometheus::prometheus_to_otlp;
 pub use group::{group_otlp, group_otlp_metrics, hash_otlp_spans};

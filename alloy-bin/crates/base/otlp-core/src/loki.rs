@@ -6,7 +6,7 @@
 //! those of the Loki translator in the OpenTelemetry collector, which Alloy uses.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
 use bytes::Bytes;
@@ -26,6 +26,8 @@ const RESOURCE_LABELS: &str = "loki.resource.labels";
 const TENANT: &str = "loki.tenant";
 const FORMAT: &str = "loki.format";
 const LEVEL: &str = "level";
+/// The most names of a hint that become labels. Loki takes 15 labels by default.
+const PROMOTED_MAX: usize = 128;
 
 /// Converts a message that was checked before. Returns the lines, the number of records that can't
 /// be converted, and the reason for the last of them.
@@ -120,7 +122,11 @@ impl<'b> Resource<'b> {
 
 /// Adds the attributes with these names to the labels.
 fn promote<'b>(labels: &mut Named<'b>, from: &Attributes<'b>, names: Value<'b>) {
-    for name in listed(names) {
+    // The sender chooses the names. Each is searched in all attributes, and copies a value.
+    let mut seen = HashSet::new();
+    for name in
+        listed(names).into_iter().take(PROMOTED_MAX).filter(|name| seen.insert(name.trim().to_owned()))
+    {
         if let Some(value) = find_inside(from, name.trim()) {
             labels.push((name.trim().to_owned().into(), value.text()));
         }

@@ -69,6 +69,16 @@ impl Message {
         self.fields.get(usize::from(place.checked_sub(1)?))
     }
 
+    /// Returns true if items are somewhere inside of such messages.
+    pub(super) fn has_items(&self) -> bool {
+        let leads_to_items = |field: &Field| match field.kind {
+            // Only attributes contain themselves.
+            Kind::Message(inner) => inner.is_item || !std::ptr::eq(inner, attribute()) && inner.has_items(),
+            _ => false,
+        };
+        self.fields.iter().any(leads_to_items)
+    }
+
     /// Returns the field with this name, in lowerCamelCase as the specification requires, or in
     /// snake_case as in the definition.
     pub(super) fn named(&self, name: &str) -> Option<&'static Field> {

@@ -53,7 +53,17 @@ pub fn jaeger_protobuf_to_otlp(message: &[u8]) -> Result<OtlpBatch, JaegerError>
 
 /// Converts a `Batch` in Thrift, as clients send it over HTTP.
 pub fn jaeger_thrift_to_otlp(message: &Bytes) -> Result<OtlpBatch, JaegerError> {
-    thrift_model::read_batch(message).map(to_otlp)
+    thrift_model::read_batch(message, thrift::VALUES_MAX).map(to_otlp)
+}
+
+/// Does the same in about `bytes_max` bytes of memory beside copies of the texts. Returns `None` if they are not enough.
+pub fn jaeger_thrift_within(message: &[u8], bytes_max: usize) -> Option<Result<OtlpBatch, JaegerError>> {
+    /// The memory of a value in Thrift, as a part of a span, and in OTLP.
+    const VALUE_BYTES: usize = 160;
+    match thrift_model::read_batch(message, bytes_max / VALUE_BYTES) {
+        Err(JaegerError::Thrift(thrift::TOO_MANY)) => None,
+        read => Some(read.map(to_otlp)),
+    }
 }
 
 /// Converts a call of `emitBatch` in Thrift, as clients send it over UDP.
@@ -88,27 +98,32 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
         });
         encoded
     };
-    let common = encode(&batch.process);
     // Spans of the same process and scope are written together, in the order in which these occur.
     let mut resources: Vec<Resource> = Vec::new();
-    let mut places: HashMap<(Vec<u8>, [String; 2]), (usize, usize)> = HashMap::new();
+    let mut places: HashMap<(usize, [String; 2]), usize> = HashMap::new();
     let mut resource_places: HashMap<Vec<u8>, usize> = HashMap::new();
+    let mut common_place = None;
     for mut span in batch.spans {
-        let resource = span.process.take().map_or_else(|| common.clone(), |process| encode(&process));
+        let mut place_of = |process: &Process| {
+            *resource_places.entry(encode(process)).or_insert_with_key(|encoded| {
+                resources.push(Resource { encoded: encoded.clone(), scopes: Vec::new() });
+                resources.len() - 1
+            })
+        };
+        let resource = match span.process.take() {
+            Some(process) => place_of(&process),
+            None => *common_place.get_or_insert_with(|| place_of(&batch.process)),
+        };
         let mut attributes = attributes_of(&span.tags);
         let scope = SCOPE.map(|names| {
             let found = names.into_iter().filter_map(|name| take_text(&mut attributes, name));
             found.last().unwrap_or_default()
         });
-        let (resource, scope) = *places.entry((resource, scope)).or_insert_with_key(|(encoded, scope)| {
-            let resource = *resource_places.entry(encoded.clone()).or_insert_with(|| {
-                resources.push(Resource { encoded: encoded.clone(), scopes: Vec::new() });
-                resources.len() - 1
-            });
+        let scope = *places.entry((resource, scope)).or_insert_with_key(|(_, scope)| {
             let [name, version] = scope.clone();
             let scopes = &mut resources[resource].scopes;
             scopes.push(Scope { name, version, spans: Vec::new() });
-            (resource, scopes.len() - 1)
+            scopes.len() - 1
         });
         let spans = &mut resources[resource].scopes[scope].spans;
         put_message(spans, delimited(scope_items::ITEMS), 300, |out| put_span(out, &span, attributes));
@@ -133,7 +148,7 @@ fn to_otlp(batch: Batch) -> OtlpBatch {
 
 fn attributes_of(tags: &[Tag]) -> Attributes<'static> {
     let mut attributes = Attributes::default();
-    for (name, value) in tags {
+    attributes.set_all(tags.iter().map(|(name, value)| {
         let value = match value {
             TagValue::Text(text) => AnyValue::text(text),
             TagValue::Bool(value) => AnyValue::of(Scalar::Bool(*value)),
@@ -141,8 +156,8 @@ fn attributes_of(tags: &[Tag]) -> Attributes<'static> {
             TagValue::Double(value) => AnyValue::of(Scalar::Double(*value)),
             TagValue::Bytes(bytes) => AnyValue::bytes(bytes),
         };
-        attributes.set(name, value);
-    }
+        (name.as_str(), value)
+    }));
     attributes
 }
 
@@ -161,9 +176,9 @@ fn resource_of(process: &Process) -> Attributes<'static> {
     if !process.service.is_empty() {
         attributes.set("service.name", AnyValue::text(&process.service));
     }
-    for (name, value) in attributes_of(&process.tags).iter() {
-        attributes.set(name, value.clone().into_owned());
-    }
+    let tags = attributes_of(&process.tags);
+    let tags: Vec<_> = tags.iter().map(|(name, value)| (name, value.clone().into_owned())).collect();
+    attributes.set_all(tags.into_iter());
     for (old, new, start) in
         [("hostname", "host.name", ""), ("jaeger.version", "opencensus.exporterversion", "Jaeger-")]
     {

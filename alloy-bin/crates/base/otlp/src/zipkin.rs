@@ -148,7 +148,12 @@ impl Collected {
             let found = names.into_iter().filter_map(|name| tags.remove(name));
             found.last().unwrap_or_default()
         });
-        let out = self.resources.entry(resource).or_default().entry(scope).or_default();
+        let resource_bytes: usize = resource.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let scopes = self.resources.entry(resource).or_insert_with(|| {
+            self.bytes += resource_bytes;
+            BTreeMap::new()
+        });
+        let out = scopes.entry(scope).or_default();
         let before = out.len();
         put_message(out, delimited(scope_items::ITEMS), 300, |out| {
             put_span(out, &span, tags, self.reads_tags)

@@ -2,16 +2,39 @@
 //! entries that nothing has changed.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
 use alloy_formats::wire::{self, WholeField};
 
 use crate::value::Value;
 
+/// The number of entries up to which a search of the list is faster than an index.
+const SEARCHED_MAX: usize = 64;
+/// The number of searches of a long list that cost as much as building its index.
+const SEARCHES_MAX: u8 = 16;
+
 /// A list of keys with values. A key that was received twice stays there twice; the first one counts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Map<'b> {
     entries: Vec<Entry<'b>>,
+    index: Index,
     is_changed: bool,
+}
+
+/// The place of each key in a long list. It is built after some searches, so many searches take linear time together.
+#[derive(Debug, Default)]
+struct Index {
+    searches: AtomicU8,
+    #[allow(clippy::box_collection, reason = "each value has the size of a map, and few maps have an index")]
+    places: OnceLock<Box<HashMap<Box<str>, usize>>>,
+}
+
+impl Clone for Index {
+    fn clone(&self) -> Self {
+        Index::default()
+    }
 }
 
 /// A key with its value.
@@ -27,12 +50,31 @@ impl<'b> Map<'b> {
     /// Adds an entry that was received.
     pub(crate) fn push_received(&mut self, field: WholeField<'b>) {
         let pair = field.content().unwrap_or_default();
-        self.entries.push(Entry { key: key_of(pair).into(), value: value_of(pair), received: Some(field) });
+        self.push_entry(Entry { key: key_of(pair).into(), value: value_of(pair), received: Some(field) });
     }
 
     /// Adds an entry without a look at the others.
     pub(crate) fn push(&mut self, key: impl Into<Cow<'b, str>>, value: Value<'b>) {
-        self.entries.push(Entry { key: key.into(), value, received: None });
+        self.push_entry(Entry { key: key.into(), value, received: None });
+    }
+
+    fn push_entry(&mut self, entry: Entry<'b>) {
+        if let Some(places) = self.index.places.get_mut() {
+            places.entry((*entry.key).into()).or_insert(self.entries.len());
+        }
+        self.entries.push(entry);
+    }
+
+    /// Returns the place of the first entry with this key.
+    fn place(&self, key: &str) -> Option<usize> {
+        let Index { searches, places } = &self.index;
+        if self.len() <= SEARCHED_MAX
+            || places.get().is_none() && searches.fetch_add(1, Relaxed) < SEARCHES_MAX
+        {
+            return self.entries.iter().position(|entry| entry.key == key);
+        }
+        let all = self.entries.iter().enumerate().rev().map(|(at, entry)| ((*entry.key).into(), at));
+        places.get_or_init(|| Box::new(all.collect())).get(key).copied()
     }
 
     /// Returns the entries in their order.
@@ -57,13 +99,13 @@ impl<'b> Map<'b> {
 
     /// Returns the value of a key.
     pub(crate) fn get(&self, key: &str) -> Option<&Value<'b>> {
-        self.entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
+        self.place(key).map(|at| &self.entries[at].value)
     }
 
     /// Returns the value of a key, to change it. A missing key gets an empty value.
     pub(crate) fn at(&mut self, key: &str) -> &mut Value<'b> {
         self.is_changed = true;
-        let at = self.entries.iter().position(|entry| entry.key == key).unwrap_or_else(|| {
+        let at = self.place(key).unwrap_or_else(|| {
             self.push(key.to_owned(), Value::Nil);
             self.entries.len() - 1
         });
@@ -80,7 +122,9 @@ impl<'b> Map<'b> {
     pub(crate) fn retain(&mut self, mut is_wanted: impl FnMut(&str) -> bool) {
         let before = self.len();
         self.entries.retain(|entry| is_wanted(&entry.key));
-        self.is_changed |= self.len() < before;
+        if self.len() < before {
+            (self.index, self.is_changed) = (Index::default(), true);
+        }
     }
 
     /// Replaces the values for which `change` returns another one.
@@ -108,7 +152,11 @@ impl<'b> Map<'b> {
             value: entry.value.into_owned(),
             received: None,
         };
-        Map { entries: self.entries.into_iter().map(owned).collect(), is_changed: self.is_changed }
+        Map {
+            entries: self.entries.into_iter().map(owned).collect(),
+            index: self.index,
+            is_changed: self.is_changed,
+        }
     }
 
     /// Returns a map that borrows from this one.
@@ -118,7 +166,7 @@ impl<'b> Map<'b> {
             value: entry.value.borrowed(),
             received: None,
         };
-        Map { entries: self.entries.iter().map(entry).collect(), is_changed: false }
+        Map { entries: self.entries.iter().map(entry).collect(), index: Index::default(), is_changed: false }
     }
 }
 
@@ -138,4 +186,26 @@ pub(crate) fn key_of(pair: &[u8]) -> &str {
 /// Returns the value of a `KeyValue` message.
 pub(crate) fn value_of(pair: &[u8]) -> Value<'_> {
     Value::read(wire::pair(pair).1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_map_gets_an_index_that_follows_its_changes() {
+        let number = |map: &Map<'_>, key: &str| match map.get(key) {
+            Some(Value::Int(number)) => Some(*number),
+            _ => None,
+        };
+        let mut map = Map::default();
+        (0..1000).for_each(|at| map.set(&at.to_string(), Value::Int(at)));
+        assert!(map.index.places.get().is_some());
+        map.push("7", Value::Int(-1));
+        map.set("999", Value::Int(-2));
+        assert_eq!((map.len(), number(&map, "7"), number(&map, "999")), (1001, Some(7), Some(-2)));
+        map.retain(|key| key != "0");
+        (1..999).for_each(|at| assert_eq!(number(&map, &at.to_string()), Some(at)));
+        assert_eq!(number(&map, "0"), None);
+    }
 }

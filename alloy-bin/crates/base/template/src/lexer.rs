@@ -163,7 +163,7 @@ impl Lexer<'_> {
 
     fn number(&mut self) -> Result<Kind, Mistake> {
         let rest = &self.text[self.at..];
-        let is_hexadecimal = rest.trim_start_matches(['+', '-']).to_ascii_lowercase().starts_with("0x");
+        let is_hexadecimal = matches!(rest.trim_start_matches(['+', '-']).get(..2), Some("0x" | "0X"));
         let is_part = |(index, c): (usize, char)| {
             let is_sign = matches!(c, '+' | '-');
             let after_exponent = index > 0 && rest[..index].ends_with(['e', 'E']) && !is_hexadecimal;

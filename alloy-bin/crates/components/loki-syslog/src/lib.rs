@@ -17,6 +17,8 @@
 
 mod arguments;
 mod framing;
+#[doc(hidden)]
+pub mod fuzzing;
 mod intake;
 mod lanes;
 mod message;

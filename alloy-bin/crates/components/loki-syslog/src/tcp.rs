@@ -27,6 +27,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use alloy_server::Tls;
+use alloy_system::memory::Budget;
 
 use crate::arguments::Socket;
 use crate::framing::{Frames, Rest};
@@ -47,6 +48,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(10);
 /// The sizes of the room for the next read: small for quiet connections.
 const ROOM: std::ops::RangeInclusive<usize> = 4 << 10..=64 << 10;
+/// The memory for messages that are being forwarded, as a multiple of their size.
+const MEMORY_RATIO: usize = 8;
 
 /// A port with everything that its connections need.
 pub(crate) struct Port {
@@ -129,6 +132,7 @@ impl Port {
         let mut frames = Frames::new(*bytes_max, *end, format.is_raw());
         let mut room = *ROOM.start();
         let mut last = Instant::now();
+        let mut memory = Budget::shared().reservation();
         loop {
             let wait = if frames.buffer.is_empty() { *idle_timeout } else { PAUSE };
             frames.buffer.reserve(room);
@@ -140,13 +144,20 @@ impl Port {
                 Ok(Ok(0) | Err(_)) => return self.take(&mut frames, sender, Rest::Ended).await,
                 Ok(Ok(count)) => {
                     room = if count >= room { *ROOM.end() } else { *ROOM.start() };
+                    // Without memory, the connection ends as after the idle time, which loses nothing.
+                    let reserved = memory.resize_soon(frames.buffer.len() * MEMORY_RATIO).await;
                     self.take(&mut frames, sender, Rest::Comes).await;
                     last = Instant::now();
+                    if reserved.is_err() {
+                        break;
+                    }
                 }
                 Err(_) if last.elapsed() >= *idle_timeout => break,
                 Err(_) if last.elapsed() >= STALL => self.take(&mut frames, sender, Rest::Stalls).await,
                 Err(_) => self.take(&mut frames, sender, Rest::Pauses).await,
             }
+            // A reservation can always shrink.
+            let _ = memory.resize(frames.buffer.len());
         }
         self.farewell(stream, frames, sender).await;
     }

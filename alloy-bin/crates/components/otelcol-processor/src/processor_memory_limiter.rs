@@ -13,6 +13,7 @@ use alloy_component::{
 };
 use alloy_config::{Body, ByteSize, Decode, Value};
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, metrics};
+use alloy_system::memory::limit_bytes;
 
 /// The arguments of `otelcol.processor.memory_limiter`.
 pub struct Arguments {
@@ -119,7 +120,7 @@ impl Component for ProcessorMemoryLimiter {
 
     fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
         let Arguments { limits, output } = arguments;
-        let total = total_bytes();
+        let total = limit_bytes();
         let limit = limits.limit.bytes(total);
         // By default, a fifth of the limit is reserved for data that arrives between two checks, as
         // in the Collector.
@@ -217,19 +218,6 @@ fn kib(path: &str, name: &str) -> Option<u64> {
     line.trim().strip_suffix("kB")?.trim().parse().ok()
 }
 
-/// Returns the memory that this process may use: the limit of its control group or the memory of
-/// the machine, whichever is lower.
-fn total_bytes() -> u64 {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let group = read("/proc/self/cgroup");
-    let path = group.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
-    let limits =
-        [format!("/sys/fs/cgroup{}/memory.max", path.trim_end()), "/sys/fs/cgroup/memory.max".to_owned()];
-    let limits = limits.iter().filter_map(|path| read(path).trim().parse::<u64>().ok());
-    let machine = kib("/proc/meminfo", "MemTotal:");
-    limits.chain(machine.map(|kib| kib << 10)).min().unwrap_or(u64::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -243,7 +231,7 @@ mod tests {
         let hoard = vec![1_u8; 64 << 20];
         let more = used_bytes().expect("a Linux");
         assert!(more > used + (48 << 20), "{used} {more} {}", hoard.len());
-        assert!(total_bytes() > more && total_bytes() < 1 << 60);
+        assert!(limit_bytes() > more && limit_bytes() < 1 << 60);
         assert_eq!(Amount::Percent(80).bytes(1000), 800);
     }
 

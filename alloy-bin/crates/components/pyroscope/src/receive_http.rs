@@ -8,7 +8,7 @@
 
 mod ingest;
 mod intake;
-mod push;
+pub(crate) mod push;
 
 use std::time::Duration;
 

@@ -10,6 +10,8 @@
 
 mod arguments;
 mod fetch;
+#[doc(hidden)]
+pub mod fuzzing;
 mod increase;
 mod job;
 mod pprof;
@@ -38,6 +40,7 @@ use alloy_formats::telemetry::{
 use alloy_http::HttpClient;
 use alloy_ownership::{Keeper, Shard, Sharing, Turn};
 use alloy_scraping::{Slots, now_ms};
+use alloy_system::memory::{Budget, Reservation};
 
 const NOT_FETCHED: Fault = Fault::error(
     "Profiles missing",
@@ -237,12 +240,13 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
         if !shared.keeper.may_act(jobs.key) {
             continue;
         }
-        let fetched = fetch(&client, job).await;
+        let mut memory = Budget::shared().reservation().with_patience(job.timeout);
+        let fetched = fetch(&client, job, &mut memory).await;
         if !shared.keeper.may_act(jobs.key) {
             continue;
         }
         let result = match fetched {
-            Ok(profile) => increased(profile, &mut increase).await,
+            Ok(profile) => increased(profile, &mut increase, &mut memory).await,
             Err(error) => Err(error),
         };
         match result {
@@ -263,16 +267,13 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
 }
 
 /// Returns the part of a profile that is sent: the increase, or all of it.
-async fn increased(profile: Bytes, increase: &mut Option<Increase>) -> anyhow::Result<Option<Bytes>> {
-    let Some(mut state) = increase.take() else { return Ok(Some(profile)) };
-    // A large profile takes a large part of a second, so this runs on a blocking thread.
-    let calculate = move || {
-        let result = state.since_last(&profile);
-        (state, result)
-    };
-    let (state, result) = tokio::task::spawn_blocking(calculate).await?;
-    *increase = Some(state);
-    result
+async fn increased(
+    profile: Bytes,
+    increase: &mut Option<Increase>,
+    memory: &mut Reservation,
+) -> anyhow::Result<Option<Bytes>> {
+    let Some(increase) = increase else { return Ok(Some(profile)) };
+    memory.decode(|memory| increase.since_last(&profile, memory)).await
 }
 
 /// Forwards a profile. If a receiver has no room, the target is not asked meanwhile.

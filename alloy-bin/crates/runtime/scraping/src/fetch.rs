@@ -1,19 +1,30 @@
 //! One GET request for a target's page, with reused connections and limits for time and bytes.
 
+use std::cell::RefCell;
 use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use flate2::read::GzEncoder;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 
 use super::in_flight::{Budget, InFlight};
-use super::inflate::with_inflated;
+use super::inflate::{with_inflated, with_inflated_within};
 use alloy_formats::{compress, decompress};
 use alloy_http::HttpClient;
+use alloy_system::memory::{self, Reservation};
+
+/// The most memory of a page that a thread of the runtime handles, which has warm buffers: about 100,000 series.
+const LIGHT_BYTES: usize = 64 << 20;
+/// The size up to which the series of a page are estimated instead of counted.
+const UNCOUNTED_BYTES: usize = 1 << 20;
+/// The memory of a sample beside its labels.
+const SAMPLE_BYTES: usize = 32;
+/// The forms in which the samples of a page are in memory: decoded, and encoded.
+const COPIES: usize = 2;
 
 /// Fetches pages for all targets of a component.
 #[derive(Clone)]
@@ -55,13 +66,44 @@ pub struct Fetched {
     is_gzip: bool,
     /// The limit for the decompressed page.
     limit: usize,
+    /// The longest wait for the memory of the samples.
+    patience: Duration,
+    memory: Reservation,
     _in_flight: InFlight,
 }
 
 impl Fetched {
-    /// Decompresses the page and passes it to `read`.
-    pub(super) fn with_page<R>(&self, read: impl FnOnce(&[u8]) -> R) -> anyhow::Result<R> {
-        if self.is_gzip { with_inflated(&self.body, self.limit, read) } else { Ok(read(&self.body)) }
+    /// Decompresses the page and passes it to `read`, as soon as the memory budget has room for the page and its samples. Each
+    /// sample gets `label_bytes` of the target's labels. The result contains the reservation for the samples.
+    pub(super) async fn with_page<R>(
+        &self,
+        label_bytes: usize,
+        read: impl FnOnce(&[u8]) -> R,
+    ) -> anyhow::Result<(R, Reservation)> {
+        let is_protobuf = self.content_type.as_ref().is_some_and(|kind| kind.contains("protobuf"));
+        let mut read = Some(read);
+        let decode = |memory: &mut Reservation| -> anyhow::Result<R> {
+            let memory = RefCell::new(memory);
+            let mut read = |page: &[u8]| -> anyhow::Result<R> {
+                let samples = samples_max(page, is_protobuf).saturating_mul(SAMPLE_BYTES + label_bytes);
+                memory.borrow_mut().add(samples.saturating_add(page.len()).saturating_mul(COPIES))?;
+                Ok(read.take().expect("nothing is added after the page was read")(page))
+            };
+            if !self.is_gzip {
+                return read(&self.body);
+            }
+            let mut reserved = Ok(());
+            let mut may_grow_to = |bytes| {
+                reserved = memory.borrow_mut().resize(bytes);
+                reserved.is_ok()
+            };
+            let result = with_inflated_within(&self.body, self.limit, &mut may_grow_to, read);
+            reserved?;
+            result?
+        };
+        let mut memory = reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
+        let result = memory.decode(decode).await.map_err(as_page_error)?;
+        Ok((result, memory))
     }
 
     /// Converts the page into a compressed form that needs little memory.
@@ -71,6 +113,32 @@ impl Fetched {
         }
         self.body.shrink_to_fit();
         Packed::Gzip(self.body)
+    }
+}
+
+fn reservation(patience: Duration) -> Reservation {
+    memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES)
+}
+
+/// Rewords the error of a page that can never fit, which is written for senders.
+fn as_page_error(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(memory::Shortage::TooLarge(bytes)) => {
+            anyhow!("the page and its samples need more than {bytes} bytes of memory (--memory.budget)")
+        }
+        _ => error,
+    }
+}
+
+/// Returns about the highest number of samples that the page can have.
+fn samples_max(page: &[u8], is_protobuf: bool) -> usize {
+    if page.len() <= UNCOUNTED_BYTES {
+        page.len() / 64
+    } else if is_protobuf {
+        // These are the tags of a series, and of a bucket or a quantile.
+        memchr::memchr2_iter(0x22, 0x1a, page).count()
+    } else {
+        memchr::memchr_iter(b'\n', page).count()
     }
 }
 
@@ -169,6 +237,7 @@ impl Fetcher {
         let mut stream = response.into_body();
         let mut body = Vec::new();
         let mut in_flight = InFlight::new(self.budget.clone());
+        let mut memory = reservation(limits.timeout);
         while let Some(frame) = in_flight.in_time(stream.frame()).await? {
             let Ok(data) = frame.context("the target broke off its answer")?.into_data() else { continue };
             let length = body.len() + data.len();
@@ -180,12 +249,14 @@ impl Fetcher {
                 in_flight.grow(capacity - body.capacity()).await;
                 body.reserve_exact(capacity - body.len());
             }
+            memory.resize_soon(length).await.map_err(|shortage| as_page_error(shortage.into()))?;
             body.extend_from_slice(&data);
         }
         if !is_gzip && body.len() >= limits.body_bytes {
             return Err(TooLarge(limits.body_bytes).into());
         }
-        Ok(Fetched { content_type, body, is_gzip, limit: limits.body_bytes, _in_flight: in_flight })
+        let (limit, patience) = (limits.body_bytes, limits.timeout);
+        Ok(Fetched { content_type, body, is_gzip, limit, patience, memory, _in_flight: in_flight })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Memory for pages that are being received: one budget for all targets of the agent.
+//! The part of the agent's memory budget that all pages may take while they are being received.
 //!
 //! A page takes memory from the budget as it grows, never in advance: a target that hangs holds
 //! only as much as it has sent. When the budget is used up, one page at a time may exceed it, and
@@ -39,7 +39,10 @@ impl Budget {
 
     /// The budget that all targets of the agent share.
     pub(super) fn shared() -> Arc<Budget> {
-        static SHARED: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(BUDGET_BYTES));
+        static SHARED: LazyLock<Arc<Budget>> = LazyLock::new(|| {
+            // The rest of the memory is for what the pages become.
+            Budget::new(BUDGET_BYTES.min(alloy_system::memory::Budget::shared().bytes() / 4))
+        });
         SHARED.clone()
     }
 

@@ -7,13 +7,13 @@
 //! text.
 
 use std::cell::RefCell;
-use std::io::Read;
 
 use anyhow::Context;
-use flate2::read::MultiGzDecoder;
+use bytes::Bytes;
 use libdeflater::Decompressor;
 
 use super::fetch::TooLarge;
+use alloy_formats::{Compression, UnpackError, unpack_within};
 
 /// Buffers that a thread keeps between two pages, so that the next page uses warm memory.
 struct Bench {
@@ -35,10 +35,23 @@ pub(super) fn with_inflated<R>(
     limit: usize,
     read: impl FnOnce(&[u8]) -> R,
 ) -> anyhow::Result<R> {
+    with_inflated_within(packed, limit, &mut |_| true, read)
+}
+
+/// Does the same, and asks `may_grow_to` before the page takes more memory. A refusal ends the work with an error.
+pub(super) fn with_inflated_within<R>(
+    packed: &[u8],
+    limit: usize,
+    may_grow_to: &mut dyn FnMut(usize) -> bool,
+    read: impl FnOnce(&[u8]) -> R,
+) -> anyhow::Result<R> {
     BENCH.with_borrow_mut(|Bench { inflater, page }| {
-        let result = match at_once(inflater, packed, limit, page) {
+        let result = match at_once(inflater, packed, limit, may_grow_to, page) {
             Some(length) => Ok(read(&page[..length])),
-            None => stream(packed, limit).map(|page| read(&page)),
+            None => {
+                *page = Vec::new();
+                stream(packed, limit, may_grow_to).map(|page| read(&page))
+            }
         };
         if page.len() > KEPT_BYTES_MAX {
             *page = Vec::new();
@@ -49,7 +62,13 @@ pub(super) fn with_inflated<R>(
 
 /// Decompresses the page into the beginning of `page` and returns its length. `None`: the page has
 /// to be decompressed as a stream.
-fn at_once(inflater: &mut Decompressor, packed: &[u8], limit: usize, page: &mut Vec<u8>) -> Option<usize> {
+fn at_once(
+    inflater: &mut Decompressor,
+    packed: &[u8],
+    limit: usize,
+    may_grow_to: &mut dyn FnMut(usize) -> bool,
+    page: &mut Vec<u8>,
+) -> Option<usize> {
     /// The beginning of a header without flags (magic number, deflate): only a time and two hints
     /// are between these bytes and the data.
     const PLAIN_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
@@ -60,7 +79,7 @@ fn at_once(inflater: &mut Decompressor, packed: &[u8], limit: usize, page: &mut 
     let (rest, checksum) = rest.split_last_chunk::<4>()?;
     let deflated = rest.get(HEADER_BYTES..).filter(|_| rest.starts_with(&PLAIN_HEADER))?;
     let length = u32::from_le_bytes(*length) as usize;
-    if length >= limit || length > deflated.len().saturating_mul(RATIO_MAX) {
+    if length >= limit || length > deflated.len().saturating_mul(RATIO_MAX) || !may_grow_to(length) {
         return None;
     }
     if page.len() < length {
@@ -71,14 +90,17 @@ fn at_once(inflater: &mut Decompressor, packed: &[u8], limit: usize, page: &mut 
     (unpacked == length && crc32fast::hash(page) == u32::from_le_bytes(*checksum)).then_some(length)
 }
 
-fn stream(packed: &[u8], limit: usize) -> anyhow::Result<Vec<u8>> {
-    let mut page = Vec::with_capacity(packed.len().saturating_mul(4).min(limit));
-    let read = MultiGzDecoder::new(packed).take((limit as u64).saturating_add(1)).read_to_end(&mut page);
-    read.context("the page is not valid gzip")?;
-    if page.len() >= limit {
-        return Err(TooLarge(limit).into());
+fn stream(packed: &[u8], limit: usize, may_grow_to: &mut dyn FnMut(usize) -> bool) -> anyhow::Result<Bytes> {
+    match unpack_within(
+        Bytes::copy_from_slice(packed),
+        Compression::Gzip,
+        limit.saturating_sub(1),
+        may_grow_to,
+    ) {
+        Ok(page) => Ok(page),
+        Err(UnpackError::Broken(error)) => Err(error).context("the page is not valid gzip"),
+        Err(_) => Err(TooLarge(limit).into()),
     }
-    Ok(page)
 }
 
 #[cfg(test)]
@@ -101,7 +123,7 @@ mod tests {
     }
 
     fn goes_at_once(packed: &[u8]) -> bool {
-        at_once(&mut Decompressor::new(), packed, usize::MAX, &mut Vec::new()).is_some()
+        at_once(&mut Decompressor::new(), packed, usize::MAX, &mut |_| true, &mut Vec::new()).is_some()
     }
 
     #[test]

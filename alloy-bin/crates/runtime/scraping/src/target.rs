@@ -22,6 +22,7 @@ use alloy_component::{ConsumeError, Fanout, Fault, Reason, discard, report};
 use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
 use alloy_ownership::Keeper;
+use alloy_system::memory::Reservation;
 
 const AHEAD: Reason = Reason::lost(
     "timestamp_ahead",
@@ -281,6 +282,8 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
+    /// The memory for the samples of the page that was just read.
+    memory: Option<Reservation>,
 }
 
 impl TargetScraper {
@@ -302,6 +305,7 @@ impl TargetScraper {
             known_series,
             read_before,
             shared: None,
+            memory: None,
             failing: false,
         }
     }
@@ -322,10 +326,12 @@ impl TargetScraper {
         let mut counts = Counts::default();
         let settings = self.settings.clone();
         // IMPORTANT: a stop ends only this part. Once the receivers may have the samples, the slot has to count as taken.
-        let (scraped, duration) = tokio::select! {
-            checked = self.checked_page(time_ms, started, &mut counts) => checked?,
-            () = cut_off(stop) => return Err(Discard::Repeat),
+        let checked = tokio::select! {
+            checked = self.checked_page(time_ms, started, &mut counts) => checked,
+            () = cut_off(stop) => Err(Discard::Repeat),
         };
+        let memory = self.memory.take();
+        let (scraped, duration) = checked?;
         self.note(scraped.as_ref().err());
         let up = if scraped.is_ok() { 1.0 } else { 0.0 };
         let wrong = scraped.as_ref().err().map(|error| format!("{error:#}"));
@@ -356,7 +362,10 @@ impl TargetScraper {
         work.set("alloy.samples", samples);
         batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
-        let refusal = self.receivers.offer(&batch).await.err();
+        let refusal = match &memory {
+            Some(memory) => memory.process(self.receivers.offer(&batch)).await.err(),
+            None => self.receivers.offer(&batch).await.err(),
+        };
         if let Some(error) = &refusal {
             self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
@@ -495,7 +504,9 @@ impl TargetScraper {
             }
             Ok((Read::Whole(reading.read_and_count(page, counts)?, format), page.len()))
         };
-        let (read, body_bytes) = fetched.with_page(read)??;
+        let (read, memory) = fetched.with_page(self.spec.labels.bytes(), read).await?;
+        let (read, body_bytes) = read?;
+        self.memory = Some(memory);
         let scraped = match read {
             Read::Whole(batch, format) => Scraped::Whole(batch, (fetched.pack(), format)),
             Read::Again(points) => Scraped::Again(points),

@@ -41,6 +41,11 @@ impl TargetLabels {
         self.lane
     }
 
+    /// Returns the size of the labels in a sample.
+    pub(super) fn bytes(&self) -> usize {
+        self.labels.as_ref().packed().len()
+    }
+
     pub(super) fn has(&self, name: &str) -> bool {
         self.labels.get(name).is_some()
     }

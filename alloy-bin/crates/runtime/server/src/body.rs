@@ -1,57 +1,22 @@
-//! The bodies of requests. Every receiver reads them here, within limits for their size and for the
-//! memory of all requests together.
+//! The bodies of requests. Every receiver reads and decompresses them here, within a limit for their size and within the
+//! agent's memory budget.
 
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::StatusCode;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::intake::Refusal;
-use alloy_formats::{Compression, UnpackError, decompress, decompressed_len, unpack};
+use alloy_formats::{Compression, UnpackError, decompress, decompressed_len, unpack_within};
+use alloy_system::memory::{Budget, Reservation, Shortage};
 
-/// The limit for the total size of all bodies that are being received, as a multiple of the largest
-/// allowed body.
-const LARGEST_BODIES: usize = 2;
-
-/// A limit for memory that several requests share.
-#[derive(Clone)]
-pub struct Room {
-    kibibytes: Arc<Semaphore>,
-    bytes: usize,
-}
-
-impl Room {
-    /// Creates room for this number of bytes.
-    pub fn new(bytes: usize) -> Self {
-        Room { kibibytes: Arc::new(Semaphore::new(kibibytes(bytes) as usize)), bytes }
-    }
-
-    /// Waits until there is room for `bytes`, which must not be more than the whole room.
-    pub async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
-        self.kibibytes.clone().acquire_many_owned(kibibytes(bytes)).await.expect("never closed")
-    }
-
-    /// Returns an empty reservation, which grows without waiting.
-    pub fn reservation(&self) -> Reservation {
-        Reservation(self.kibibytes.clone().try_acquire_many_owned(0).expect("never closed"))
-    }
-
-    /// Returns the number of bytes that requests hold.
-    pub fn used_bytes(&self) -> usize {
-        self.bytes.saturating_sub(self.kibibytes.available_permits() * 1024)
-    }
-}
-
-/// Converts bytes to KiB, at least 1, so that every request has to wait in the queue.
-fn kibibytes(bytes: usize) -> u32 {
-    u32::try_from(bytes.div_ceil(1024).max(1)).unwrap_or(u32::MAX)
-}
+/// The most memory of one request, however large the budget is, unless its body may have more than an eighth of this.
+const REQUEST_BYTES_MAX: usize = 512 << 20;
 
 /// The reason why a body was not read.
 #[derive(Debug)]
@@ -59,8 +24,10 @@ fn kibibytes(bytes: usize) -> u32 {
 pub enum BodyError {
     /// The body has more bytes than the limit, which is given.
     TooLarge(usize),
-    /// Other requests hold the memory.
-    NoRoom,
+    /// The memory budget has no room.
+    Memory(Shortage),
+    /// The body is not compressed as it claims, for the given reason.
+    Malformed(String),
     /// The connection has failed, for the given reason.
     Broken(String),
 }
@@ -71,60 +38,89 @@ impl Display for BodyError {
             BodyError::TooLarge(bytes_max) => {
                 write!(formatter, "the request has more than {bytes_max} bytes")
             }
-            BodyError::NoRoom => {
-                write!(formatter, "too many requests are under way: the receiver's memory is used up")
-            }
+            BodyError::Memory(shortage) => shortage.fmt(formatter),
+            BodyError::Malformed(reason) => formatter.write_str(reason),
             BodyError::Broken(reason) => write!(formatter, "the request was broken off: {reason}"),
         }
     }
 }
 
-/// A request's part of a [`Room`], which is released when the value is dropped.
-pub struct Reservation(pub(super) OwnedSemaphorePermit);
+/// Returns an empty reservation for a request whose body may have `bytes_max` bytes.
+pub fn request_reservation(budget: &Arc<Budget>, bytes_max: usize) -> Reservation {
+    budget.reservation().at_most(bytes_max.saturating_mul(8).max(REQUEST_BYTES_MAX))
+}
 
-impl Reservation {
-    /// Grows to this number of bytes, if there is room now.
-    pub fn grow_to(&mut self, bytes: usize) -> Result<(), BodyError> {
-        let more = bytes.div_ceil(1024).saturating_sub(self.0.num_permits());
-        if more > 0 {
-            let permit =
-                self.0.semaphore().clone().try_acquire_many_owned(more.try_into().unwrap_or(u32::MAX));
-            self.0.merge(permit.map_err(|_| BodyError::NoRoom)?);
-        }
-        Ok(())
+/// Reads a body, and reserves the bytes as they arrive. A body of one frame is not copied.
+pub async fn read_body<B>(mut body: B, bytes_max: usize, memory: &mut Reservation) -> Result<Bytes, BodyError>
+where
+    B: hyper::body::Body<Data = Bytes, Error: Display> + Unpin,
+{
+    let length = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if length > bytes_max {
+        return Err(BodyError::TooLarge(bytes_max));
     }
-
-    /// Reads a body, and grows with the bytes that arrive. A body of one frame is not copied.
-    pub async fn read<B>(&mut self, mut body: B, bytes_max: usize) -> Result<Bytes, BodyError>
-    where
-        B: hyper::body::Body<Data = Bytes, Error: Display> + Unpin,
-    {
-        let length = body.size_hint().lower();
-        if length > bytes_max as u64 {
+    if length > memory.bytes_max() {
+        return Err(BodyError::Memory(Shortage::TooLarge(memory.bytes_max())));
+    }
+    let (mut first, mut all, mut bytes) = (Bytes::new(), BytesMut::new(), 0);
+    let mut is_refused = false;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| BodyError::Broken(error.to_string()))?;
+        let Ok(data) = frame.into_data() else { continue };
+        bytes += data.len();
+        if bytes > bytes_max {
             return Err(BodyError::TooLarge(bytes_max));
         }
-        let mut first = Bytes::new();
-        let mut all = BytesMut::new();
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| BodyError::Broken(error.to_string()))?;
-            let Ok(data) = frame.into_data() else { continue };
-            let bytes = first.len() + all.len() + data.len();
-            if bytes > bytes_max {
-                return Err(BodyError::TooLarge(bytes_max));
-            }
-            self.grow_to(bytes)?;
-            if first.is_empty() && all.is_empty() {
-                first = data;
-                continue;
-            }
-            if all.is_empty() {
-                all.reserve((length as usize).max(bytes));
-                all.extend_from_slice(&std::mem::take(&mut first));
-            }
-            all.extend_from_slice(&data);
+        if is_refused {
+            continue;
         }
-        Ok(if all.is_empty() { first } else { all.freeze() })
+        // Large uploads do not wait, because they would wait for each other.
+        let reserved = if memory.is_light() { memory.resize_soon(bytes).await } else { memory.resize(bytes) };
+        match reserved {
+            Ok(()) if bytes == data.len() => first = data,
+            Ok(()) => {
+                if all.is_empty() {
+                    // The pages of this buffer take memory only when they are written.
+                    all.reserve(length.max(bytes));
+                    all.extend_from_slice(&std::mem::take(&mut first));
+                }
+                all.extend_from_slice(&data);
+            }
+            // The rest is read and discarded: many senders do not see an answer that comes before the end of their body.
+            Err(Shortage::Full) => {
+                (first, all, is_refused) = (Bytes::new(), BytesMut::new(), true);
+                memory.resize(0).map_err(BodyError::Memory)?;
+            }
+            Err(shortage) => return Err(BodyError::Memory(shortage)),
+        }
     }
+    if is_refused {
+        return Err(BodyError::Memory(Shortage::Full));
+    }
+    Ok(if all.is_empty() { first } else { all.freeze() })
+}
+
+/// Decompresses a body, and adds the result to the reservation as it grows.
+pub fn unpack_body(
+    body: Bytes,
+    compression: Compression,
+    bytes_max: usize,
+    memory: &mut Reservation,
+) -> Result<Bytes, BodyError> {
+    let (before, mut reserved) = (memory.bytes(), Ok(()));
+    let plain = unpack_within(body, compression, bytes_max, &mut |bytes| {
+        reserved = memory.resize(before.saturating_add(bytes));
+        reserved.is_ok()
+    });
+    reserved.map_err(BodyError::Memory)?;
+    let plain = plain.map_err(|error| match error {
+        UnpackError::TooLong(_) => BodyError::TooLarge(bytes_max),
+        _ => BodyError::Malformed(error.to_string()),
+    })?;
+    if compression != Compression::None {
+        memory.resize(before + plain.len()).map_err(BodyError::Memory)?;
+    }
+    Ok(plain)
 }
 
 /// The limits for the requests of a push receiver. Refusals name the argument that sets a limit.
@@ -134,15 +130,13 @@ pub struct RequestLimits {
     read: Duration,
     write: Duration,
     has_timeout_arguments: bool,
-    room: Room,
 }
 
 impl RequestLimits {
     /// Creates limits for the size of a body, both as received and after decompression, for the time
     /// to receive it (`server_read_timeout`), and for the time to forward it (`server_write_timeout`).
     pub fn new(bytes_max: usize, read: Duration, write: Duration) -> Self {
-        let room = Room::new(bytes_max.saturating_mul(LARGEST_BODIES));
-        RequestLimits { bytes_max, bytes_argument: None, read, write, has_timeout_arguments: true, room }
+        RequestLimits { bytes_max, bytes_argument: None, read, write, has_timeout_arguments: true }
     }
 
     /// Names the argument that sets the size.
@@ -155,60 +149,37 @@ impl RequestLimits {
         RequestLimits { has_timeout_arguments: false, ..self }
     }
 
-    /// Sets the memory for all bodies that are being received.
-    pub fn with_room(self, room: Room) -> Self {
-        RequestLimits { room, ..self }
-    }
-
-    /// Continues with the room of `earlier` if it has the same size, so that a reload does not double
-    /// the memory.
-    pub(super) fn after(self, earlier: &RequestLimits) -> Self {
-        if self.room.bytes == earlier.room.bytes { self.with_room(earlier.room.clone()) } else { self }
-    }
-
     /// Returns the maximum size of a body.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    /// Reads the body of a request as soon as there is room for it.
-    pub async fn receive(&self, headers: &HeaderMap, body: Body) -> Result<(Bytes, Reservation), Refusal> {
-        let length =
-            headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        let length: usize = length.unwrap_or(self.bytes_max);
-        if length > self.bytes_max {
-            return Err(self.too_large());
-        }
-        let read = async {
-            let mut reservation = Reservation(self.room.take(length).await);
-            Ok((reservation.read(body, self.bytes_max).await?, reservation))
-        };
-        match timeout(self.read, read).await {
-            Ok(Ok(read)) => Ok(read),
-            Ok(Err(BodyError::TooLarge(_))) => Err(self.too_large()),
-            Ok(Err(BodyError::Broken(reason))) => Err(Refusal::malformed(reason)),
-            Ok(Err(error @ BodyError::NoRoom)) => Err(Refusal::later(error.to_string())),
+    /// Reads the body of a request. The result contains its part of the memory budget.
+    pub async fn receive(&self, body: Body) -> Result<(Bytes, Reservation), Refusal> {
+        let mut memory = request_reservation(Budget::shared(), self.bytes_max);
+        match timeout(self.read, read_body(body, self.bytes_max, &mut memory)).await {
+            Ok(read) => Ok((read.map_err(|error| self.refusal(error))?, memory)),
             Err(_) => Err(self.late("the body did not come in time", "server_read_timeout")),
         }
     }
 
     /// Decompresses a body.
-    pub fn unpack(&self, body: Bytes, compression: Compression) -> Result<Bytes, Refusal> {
-        unpack(body, compression, self.bytes_max).map_err(|error| match error {
-            UnpackError::TooLong(_) => self.too_large(),
-            _ => Refusal::malformed(error.to_string()),
-        })
-    }
-
-    /// Returns the size of one block of snappy after decompression.
-    pub fn snappy_len(&self, block: &[u8]) -> Result<usize, Refusal> {
-        let length = decompressed_len(block).ok_or_else(not_snappy)?;
-        if length > self.bytes_max { Err(self.too_large()) } else { Ok(length) }
+    pub fn unpack(
+        &self,
+        body: Bytes,
+        compression: Compression,
+        memory: &mut Reservation,
+    ) -> Result<Bytes, Refusal> {
+        unpack_body(body, compression, self.bytes_max, memory).map_err(|error| self.refusal(error))
     }
 
     /// Decompresses one block of snappy.
-    pub fn unpack_snappy(&self, block: &[u8]) -> Result<Bytes, Refusal> {
-        self.snappy_len(block)?;
+    pub fn unpack_snappy(&self, block: &[u8], memory: &mut Reservation) -> Result<Bytes, Refusal> {
+        let length = decompressed_len(block).ok_or_else(not_snappy)?;
+        if length > self.bytes_max {
+            return Err(self.refusal(BodyError::TooLarge(self.bytes_max)));
+        }
+        memory.add(length)?;
         decompress(block).map(Bytes::from).ok_or_else(not_snappy)
     }
 
@@ -221,9 +192,14 @@ impl RequestLimits {
         result.map_err(|_| self.late("the receivers did not take it in time", "server_write_timeout"))?
     }
 
-    fn too_large(&self) -> Refusal {
-        let reason = with_argument(BodyError::TooLarge(self.bytes_max), self.bytes_argument);
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+    fn refusal(&self, error: BodyError) -> Refusal {
+        match error {
+            BodyError::TooLarge(_) => {
+                Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, with_argument(error, self.bytes_argument))
+            }
+            BodyError::Memory(shortage) => shortage.into(),
+            BodyError::Malformed(reason) | BodyError::Broken(reason) => Refusal::malformed(reason),
+        }
     }
 
     /// The status is not 408, because senders discard data that was refused with any 4xx status except 429.
@@ -247,30 +223,28 @@ fn not_snappy() -> Refusal {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
-
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_reservation_holds_what_has_arrived_until_it_is_dropped() {
-        let room = Room::new(4096);
-        let mut first = room.reservation();
-        assert_eq!(first.read(Body::from(vec![0; 3000]), 4096).await.unwrap().len(), 3000);
-        assert_eq!(room.used_bytes(), 3072);
-        let refused = room.reservation().read(Body::from(vec![0; 2000]), 4096).await;
-        assert!(matches!(refused, Err(BodyError::NoRoom)), "{refused:?}");
+        let budget = Budget::new(4096);
+        let read = async |bytes: usize| {
+            let mut memory = budget.reservation();
+            (read_body(Body::from(vec![0; bytes]), 4096, &mut memory).await.map(|body| body.len()), memory)
+        };
+        let (length, first) = read(3000).await;
+        assert_eq!((length.unwrap(), budget.used_bytes()), (3000, 3000));
+        assert!(matches!(read(2000).await.0, Err(BodyError::Memory(Shortage::Full))));
+        assert!(matches!(read(4000).await.0, Err(BodyError::Memory(Shortage::TooLarge(3584)))));
         drop(first);
-        assert_eq!(room.used_bytes(), 0);
+        assert_eq!(budget.used_bytes(), 0);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn requests_from_before_a_reload_count_against_the_same_memory() {
-        let earlier = RequestLimits::new(1024, PATIENCE, PATIENCE);
-        let held = earlier.room.take(2048).await;
-        let limits = RequestLimits::new(1024, PATIENCE, PATIENCE).after(&earlier);
-        let Err(refusal) = limits.receive(&HeaderMap::new(), Body::from("a")).await else {
-            panic!("the room is full");
+    #[test]
+    fn a_body_is_not_decompressed_beyond_the_budget() {
+        let packed = Bytes::from(alloy_formats::compress(&[0; 10_000]));
+        let unpack = |budget| {
+            unpack_body(packed.clone(), Compression::Snappy, 1 << 20, &mut Budget::new(budget).reservation())
         };
-        assert_eq!(refusal.reason(), "the body did not come in time (server_read_timeout)");
-        drop(held);
-        assert_eq!(limits.receive(&HeaderMap::new(), Body::from("a")).await.unwrap().0, "a");
+        assert!(matches!(unpack(8000), Err(BodyError::Memory(Shortage::TooLarge(7000)))));
+        assert_eq!(unpack(16_000).unwrap().len(), 10_000);
     }
 }

@@ -11,6 +11,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use alloy_formats::telemetry::{Histogram, Page, write_metrics};
+use alloy_system::memory::Shortage;
 use alloy_system::{Reason, discard};
 
 /// The number of seconds after which a refused sender should try again.
@@ -80,6 +81,15 @@ impl Refusal {
     /// Returns the human-readable reason.
     pub fn reason(&self) -> &str {
         &self.reason
+    }
+}
+
+impl From<Shortage> for Refusal {
+    fn from(shortage: Shortage) -> Self {
+        match shortage {
+            Shortage::TooLarge(_) => Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, shortage.to_string()),
+            _ => Refusal::later(shortage.to_string()),
+        }
     }
 }
 

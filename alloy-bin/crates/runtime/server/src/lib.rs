@@ -11,6 +11,7 @@
 //! | `intake.rs` | refusals and metrics of requests |
 //! | `cors.rs` | the answers to the CORS requests of browsers |
 //! | `routes.rs` | the routes, among them `/-/ready`, `/-/healthy`, `/-/reload`, `/metrics` |
+//! | `passwords.rs` | hides the passwords of URLs in all answers |
 //! | `prefix.rs` | moves the pages below `--server.http.ui-path-prefix` |
 //! | `cluster.rs` | `/api/v0/cluster/...`: members, owners of keys and the reasons |
 //! | `components.rs` | `/api/v0/web/components`: the running components with their health and arguments |
@@ -36,6 +37,7 @@ mod events;
 mod front;
 mod intake;
 mod listener;
+mod passwords;
 mod port;
 mod prefix;
 mod problems;
@@ -55,7 +57,7 @@ mod tls;
 mod ui;
 mod zip;
 
-pub use body::{BodyError, RequestLimits, Reservation, Room};
+pub use body::{BodyError, RequestLimits, read_body, request_reservation, unpack_body};
 pub use components::{Component, Components, Details};
 pub use cors::Cors;
 pub use front::{Front, Protection};
@@ -66,7 +68,7 @@ pub use prefix::PathPrefix;
 pub use problems::SavedLosses;
 pub use process::ProcessMetrics;
 pub use receiver::{Intake, Push, PushApi, PushConfig, PushReceiver, push_route};
-pub use released::{ProcessFigures, RequestFigures, receive};
+pub use released::{ProcessFigures, RequestFigures, Room, receive};
 pub use routes::{Reload, State, router};
 pub use settings::{HttpBlock, TlsBlock};
 pub use support::Support;

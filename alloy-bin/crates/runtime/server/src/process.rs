@@ -3,6 +3,7 @@
 use std::fs;
 
 use alloy_formats::telemetry::{Collect, Page, write_metrics};
+use alloy_system::memory::Budget;
 
 /// The collector. It reads `/proc/self` at each scrape; a system without this folder has no such metrics.
 pub struct ProcessMetrics;
@@ -29,6 +30,10 @@ impl Collect for ProcessMetrics {
             gauge("process_max_fds") = number_behind(&limits, "Max open files "),
             /// Total user and system CPU time spent in seconds.
             counter("process_cpu_seconds_total") = usage.cpu_seconds,
+            /// The memory budget of receivers and scrapes.
+            gauge("alloy_memory_budget_bytes") = Budget::shared().bytes(),
+            /// The part of the memory budget that is reserved.
+            gauge("alloy_memory_budget_used_bytes") = Budget::shared().used_bytes(),
         }
         resources(page, &usage, &fs::read_to_string("/proc/net/dev").unwrap_or_default());
     }

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, post};
+use bytes::Bytes;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use twox_hash::XxHash64;
@@ -19,6 +21,7 @@ use super::{HttpBlock, Listen, Listener, Port, Protection, Refusal, RequestLimit
 use alloy_component::{Component, ConsumeError, Context, Current, ExportType, Fanout, Health};
 use alloy_config::Decode;
 use alloy_formats::telemetry::{Collect, Page};
+use alloy_system::memory::Reservation;
 
 /// The number of batches that can be forwarded at the same time. A series or stream always has the
 /// same lane, which keeps it in order.
@@ -111,7 +114,7 @@ impl<A: PushApi> Component for PushReceiver<A> {
     fn update(&self, arguments: A::Arguments) -> anyhow::Result<()> {
         let PushConfig { listen, protection, limits, settings } = A::configure(arguments, &self.id);
         self.port.update(&listen, Protection::new(protection)?)?;
-        self.intake.current.set((limits.after(self.intake.push().limits()), settings));
+        self.intake.current.set((limits, settings));
         Ok(())
     }
 
@@ -179,14 +182,22 @@ impl<A: PushApi> Push<A> {
         &self.intake.lanes
     }
 
-    /// Runs `work` on a blocking thread, because a large body takes a large part of a second. The
-    /// work goes on if the sender closes the connection.
-    pub async fn decode<T: Send + 'static>(
-        self: &Arc<Self>,
-        work: impl FnOnce(&Self) -> T + Send + 'static,
-    ) -> T {
-        let push = self.clone();
-        tokio::task::spawn_blocking(move || work(&push)).await.expect("decoding does not panic")
+    /// Reads a body, decodes it and forwards the result, within the memory budget and the timeouts.
+    ///
+    /// `decode` adds to the reservation before it allocates, and also what consumers need for its result. It may be called
+    /// more than once, as [`Reservation::decode`] describes. `forward` also gets the size of the body as it came.
+    pub async fn take<D, T, F: Future<Output = Result<T, Refusal>>>(
+        &self,
+        body: Body,
+        mut decode: impl FnMut(Bytes, &mut Reservation) -> Result<D, Refusal>,
+        forward: impl FnOnce(D, usize) -> F,
+    ) -> Result<T, Refusal> {
+        let (body, mut memory) = self.limits().receive(body).await?;
+        let work = async {
+            let decoded = memory.decode(|memory| decode(body.clone(), memory)).await?;
+            memory.process(forward(decoded, body.len())).await
+        };
+        self.limits().in_time(work).await
     }
 
     /// Forwards batches, each with its lane and the number of its items, which is added to `forwarded`.

@@ -17,7 +17,7 @@ use tower_service::Service;
 use super::components::Component;
 use super::routes::State;
 use super::zip::Zip;
-use alloy_config::without_password;
+use alloy_config::{hide_passwords, without_password};
 
 /// The folder inside the archive.
 const FOLDER: &str = "alloy-support-bundle";
@@ -112,7 +112,12 @@ async fn bundle(api: Router, state: &State, support: &Support, duration: Duratio
     // Compressing takes some time, so it runs in a blocking thread.
     let pack = move || {
         let mut zip = Zip::default();
-        files.iter().for_each(|(name, content)| zip.add(&format!("{FOLDER}/{name}"), content));
+        for (name, content) in &files {
+            zip.add(
+                &format!("{FOLDER}/{name}"),
+                hide_passwords(&String::from_utf8_lossy(content)).as_bytes(),
+            );
+        }
         zip.finish()
     };
     tokio::task::spawn_blocking(pack).await.unwrap_or_default()

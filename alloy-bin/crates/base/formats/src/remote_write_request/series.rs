@@ -47,6 +47,22 @@ pub(super) struct Family<'b> {
 }
 
 impl<'b> Series<'b> {
+    /// Returns an upper bound for the memory that [`Series::read`] takes.
+    pub(super) fn read_bytes(message: &[u8], version: RemoteWriteVersion) -> usize {
+        let whole: &[u64] = match version {
+            RemoteWriteVersion::First => {
+                &[time_series::LABELS, time_series::SAMPLES, time_series::HISTOGRAMS]
+            }
+            RemoteWriteVersion::Second => &[time_series::SAMPLES, write_v2::time_series::HISTOGRAMS],
+        };
+        // In other fields, each byte may be a reference to a symbol.
+        let bytes = |(number, field)| match field {
+            Field::Bytes(content) if !whole.contains(&number) => 96 + 32 * content.len(),
+            _ => 48,
+        };
+        Fields::of(message).map_while(Result::ok).map(bytes).sum()
+    }
+
     /// Reads the fields of a series. References are looked up in `symbols`.
     pub(super) fn read(
         message: &'b [u8],

@@ -111,3 +111,12 @@ fn a_message_that_is_cut_or_changed_is_an_error_or_another_message() {
     let no_id = jaeger_protobuf_to_otlp(&[10, 2, 10, 0]).expect_err("the span has no ID");
     assert_eq!(no_id.to_string(), "the span \"\" has no trace ID or no span ID");
 }
+
+#[test]
+fn of_many_tags_with_the_same_name_the_last_one_counts() {
+    let tags: Vec<Tag> =
+        (0..1000).map(|number| ((number % 100).to_string(), TagValue::Int(number))).collect();
+    let pairs: Vec<String> =
+        attributes_of(&tags).iter().map(|(name, value)| format!("{name}={}", value.to_text())).collect();
+    assert_eq!(pairs, (0..100).map(|number| format!("{number}={}", number + 900)).collect::<Vec<_>>());
+}

@@ -8,7 +8,10 @@ use super::JaegerError;
 const DEPTH_MAX: usize = 16;
 
 /// The largest number of values in a message. Each takes 32 bytes of memory, and a span has at least ten.
-const VALUES_MAX: usize = 2_000_000;
+pub(super) const VALUES_MAX: usize = 2_000_000;
+
+/// The error for a message with more values than the reader allows.
+pub(super) const TOO_MANY: &str = "it has too many values";
 
 /// An encoding of Thrift.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,11 +60,12 @@ pub(super) struct Reader<'b> {
     protocol: ThriftProtocol,
     rest: &'b [u8],
     values: usize,
+    values_max: usize,
 }
 
 impl<'b> Reader<'b> {
-    pub(super) fn new(protocol: ThriftProtocol, message: &'b [u8]) -> Self {
-        Reader { protocol, rest: message, values: 0 }
+    pub(super) fn new(protocol: ThriftProtocol, message: &'b [u8], values_max: usize) -> Self {
+        Reader { protocol, rest: message, values: 0, values_max }
     }
 
     fn take(&mut self, count: usize) -> Result<&'b [u8]> {
@@ -139,8 +143,8 @@ impl<'b> Reader<'b> {
             return Err(JaegerError::Thrift("it is nested too deeply"));
         }
         self.values += 1;
-        if self.values > VALUES_MAX {
-            return Err(JaegerError::Thrift("it has too many values"));
+        if self.values > self.values_max {
+            return Err(JaegerError::Thrift(TOO_MANY));
         }
         Ok(match kind {
             Kind::Bool(Some(value)) => Value::Bool(value),

@@ -4,19 +4,19 @@
 
 use super::JaegerError;
 use super::model::{Batch, Process, Reference, Span, Tag, TagValue};
-use super::thrift::{Reader, ThriftProtocol, Value};
+use super::thrift::{Reader, ThriftProtocol, VALUES_MAX, Value};
 
 type Result<T> = std::result::Result<T, JaegerError>;
 
 /// Reads a batch in the encoding binary.
-pub(super) fn read_batch(message: &[u8]) -> Result<Batch> {
-    let mut reader = Reader::new(ThriftProtocol::Binary, message);
+pub(super) fn read_batch(message: &[u8], values_max: usize) -> Result<Batch> {
+    let mut reader = Reader::new(ThriftProtocol::Binary, message, values_max);
     batch(&reader.fields()?)
 }
 
 /// Reads the argument of a call of `emitBatch`.
 pub(super) fn read_call(packet: &[u8], protocol: ThriftProtocol) -> Result<Batch> {
-    let mut reader = Reader::new(protocol, packet);
+    let mut reader = Reader::new(protocol, packet, VALUES_MAX);
     if reader.call()? != b"emitBatch" {
         return Err(JaegerError::Thrift("the method is not emitBatch"));
     }

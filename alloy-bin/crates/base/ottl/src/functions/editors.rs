@@ -136,11 +136,13 @@ fn keep_matching_keys<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'
 
 fn keep_keys<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let keys = call.list(1, scene)?;
-    if let Some(other) = keys.iter().find(|key| !matches!(key, Value::Text(_))) {
-        return Err(expected("a string as a key", other));
+    let mut kept = std::collections::BTreeSet::new();
+    for key in &keys {
+        let Value::Text(key) = key else { return Err(expected("a string as a key", key)) };
+        kept.insert(&**key);
     }
     call.edit_map(scene, |map, _| {
-        map.retain(|key| keys.iter().any(|kept| matches!(kept, Value::Text(kept) if kept == key)));
+        map.retain(|key| kept.contains(key));
         Ok(())
     })
 }
@@ -263,10 +265,14 @@ fn delete_index<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     Ok(Value::Nil)
 }
 
+/// The most bytes of the keys that `flatten` makes. Each repeats the keys above it, so a small map could become huge.
+const FLAT_KEY_BYTES_MAX: usize = 4 << 20;
+
 /// The result of `flatten` while it is being built.
 struct Flat<'b> {
     map: Map<'b>,
     depth: i64,
+    key_bytes: usize,
     /// The next number for each key that belongs to several values.
     repeated: Option<std::collections::BTreeMap<String, u32>>,
 }
@@ -278,9 +284,13 @@ fn flatten<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     };
     let prefix = call.constant_text(1).unwrap_or_default();
     let repeated = call.constant_bool(3).unwrap_or_default().then(Default::default);
-    let mut flat = Flat { map: Map::default(), depth: call.constant_int(2).unwrap_or(i64::MAX), repeated };
+    let mut flat =
+        Flat { map: Map::default(), depth: call.constant_int(2).unwrap_or(i64::MAX), key_bytes: 0, repeated };
     for (key, value) in whole.iter() {
         flat.add(&join(prefix, key), value, 0);
+    }
+    if flat.key_bytes > FLAT_KEY_BYTES_MAX {
+        return Err(format!("the flattened keys have more than {FLAT_KEY_BYTES_MAX} bytes").into());
     }
     call.target().set(scene, Value::Map(flat.map))?;
     Ok(Value::Nil)
@@ -292,12 +302,21 @@ fn join(prefix: &str, key: &str) -> String {
 
 impl<'b> Flat<'b> {
     fn add(&mut self, key: &str, value: &Value<'b>, depth: i64) {
+        self.key_bytes += key.len();
         match value {
             Value::Map(map) if depth < self.depth => {
-                map.iter().for_each(|(inner, value)| self.add(&join(key, inner), value, depth + 1));
+                for (inner, value) in map.iter() {
+                    if self.key_bytes > FLAT_KEY_BYTES_MAX {
+                        return;
+                    }
+                    self.add(&join(key, inner), value, depth + 1);
+                }
             }
             Value::List(members) if depth < self.depth => {
                 for (index, member) in members.iter().enumerate() {
+                    if self.key_bytes > FLAT_KEY_BYTES_MAX {
+                        return;
+                    }
                     let is_leaf = !matches!(member, Value::Map(_) | Value::List(_));
                     let key = match &self.repeated {
                         // Members of a list are conflicts of its key.

@@ -22,6 +22,7 @@ const DELIMITERS: [Parameter; 2] =
 pub(super) const ALL: &[Function] = &[
     function("ParseJSON", &[TARGET], |call, scene| {
         let text = call.text(0, scene)?;
+        check_values(&text, |text| alloy_formats::json_elements(text.as_bytes()))?;
         let json =
             alloy_formats::lenient_json(&text).map_err(|error| format!("the text is no JSON: {error}"))?;
         match from_json(json) {
@@ -76,6 +77,17 @@ pub(super) const ALL: &[Function] = &[
     function("URL", &[need("uri", Wants::Text)], |call, scene| url(&call.text(0, scene)?)),
 ];
 
+/// The most values that a function makes of one text. Each takes up to 700 bytes, however short it is.
+const VALUES_MAX: usize = 100_000;
+
+/// Refuses a text of which `count` finds too many values.
+fn check_values(text: &str, count: impl Fn(&str) -> usize) -> std::result::Result<(), Fault> {
+    if text.len() > VALUES_MAX && count(text) > VALUES_MAX {
+        return Err(format!("the text has more than {VALUES_MAX} values").into());
+    }
+    Ok(())
+}
+
 /// Returns the names of a pattern's groups. There must be one.
 fn group_names(pattern: &Regex) -> std::result::Result<Vec<&str>, String> {
     let names: Vec<&str> = pattern.capture_names().flatten().collect();
@@ -125,6 +137,7 @@ fn parse_key_value<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> 
         return Err("the text is empty".into());
     }
     let (inner, outer) = delimiters(call);
+    check_values(&text, |text| text.matches(outer).count())?;
     let mut map = Map::default();
     for pair in split_quoted(&text, outer)? {
         let (key, value) = pair.split_once(inner).ok_or_else(|| format!("{pair:?} has no {inner:?}"))?;
@@ -184,6 +197,7 @@ fn to_key_value_string<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<
 fn parse_csv<'b>(call: &'b Call, scene: &mut Scene<'_, 'b>) -> Result<'b> {
     let (row, header) = (call.text(0, scene)?, call.text(1, scene)?);
     let delimiter = call.constant_text(2).unwrap_or(",");
+    check_values(&row, |row| row.matches(delimiter).count())?;
     let fields = match call.constant_text(4) {
         Some("ignoreQuotes") => row.split(delimiter).map(str::to_owned).collect(),
         mode => csv_fields(row.trim_matches(['\r', '\n']), delimiter, mode == Some("lazyQuotes"))?,

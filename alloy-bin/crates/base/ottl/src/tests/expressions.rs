@@ -111,3 +111,19 @@ fn values_of_different_types_are_never_equal_nor_less() {
         assert!(!holds(condition), "{condition}");
     }
 }
+
+#[test]
+fn a_text_cannot_become_many_times_its_size() {
+    let faults = |body: String, statement: &str| {
+        let record = serde_json::json!({"body": {"stringValue": body}}).to_string();
+        let batch = super::message(alloy_formats::telemetry::Signal::Logs, &record);
+        super::execute(&batch, crate::Context::Log, &["set(cache[\"a\"], ParseJSON(body))", statement])
+            .1
+            .concat()
+    };
+    let list = |count: usize| format!("[{}1]", "1,".repeat(count));
+    assert_eq!(faults(list(90_000), "flatten(cache)"), "");
+    assert!(faults(list(110_000), "flatten(cache)").contains("more than 100000 values"));
+    let long_key = format!("{{\"{}\": {}}}", "k".repeat(10_000), list(1000));
+    assert!(faults(long_key, "flatten(cache)").contains("the flattened keys have more than"));
+}

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use subtle::ConstantTimeEq;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 use super::arguments::{Arguments, Output, Server};
 use super::map_files::MapFiles;
@@ -21,11 +21,11 @@ use super::rate_limit::RateLimit;
 use alloy_component::{Branches, ConsumeError, Fanout};
 use alloy_config::Secret;
 use alloy_formats::telemetry::{LogBatch, LogStream, OtlpBatch, Page, metrics, write_metrics};
-use alloy_formats::{Compression, mended_json};
-use alloy_server::{
-    Cors, HttpBlock, Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route,
-};
+use alloy_formats::{Compression, json_elements, mended_json};
+use alloy_otlp_core::expanded_otlp_bytes;
+use alloy_server::{Cors, HttpBlock, Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
 use alloy_system::UniqueTimes;
+use alloy_system::memory::Reservation;
 
 /// The longest time for receiving a body.
 const READ: Duration = Duration::from_secs(30);
@@ -33,9 +33,10 @@ const READ: Duration = Duration::from_secs(30);
 pub(super) const HAND_ON: Duration = Duration::from_secs(8);
 /// The largest size of the lines or the spans of one request, as a multiple of the largest body.
 const EXPANSION_MAX: usize = 4;
-/// The number of bodies that are decompressed and parsed at the same time. One takes up to 20 times
-/// the memory of the largest body, if it was made for that.
-const PARSED_AT_ONCE: usize = 2;
+/// The memory of a parsed JSON value beside its text. An object with one member takes a whole node of a tree.
+const ELEMENT_BYTES: usize = 384;
+/// The copies of a body: repaired, parsed, and its spans in protobuf.
+const COPIES: usize = 4;
 /// The headers that the SDK sends, or that Alloy allows.
 const HEADERS: [&str; 5] =
     ["Traceparent", "X-API-Key", "X-Faro-Session-Id", "X-Scope-OrgID", "Idempotency-Key"];
@@ -44,7 +45,6 @@ metrics! {
     /// The API to which the Faro SDK sends.
     #[derive(Default)]
     pub struct FaroApi {
-        parsing: Parsing,
         /// Held while lines are handed on, so that they have the order of their times.
         turn: Mutex<()>,
         times: UniqueTimes,
@@ -65,15 +65,6 @@ metrics! {
     }
 }
 
-/// The permits for parsing a body.
-struct Parsing(Arc<Semaphore>);
-
-impl Default for Parsing {
-    fn default() -> Self {
-        Parsing(Arc::new(Semaphore::new(PARSED_AT_ONCE)))
-    }
-}
-
 /// The settings that result from the arguments.
 pub struct Settings {
     logs: Fanout<LogBatch>,
@@ -84,9 +75,6 @@ pub struct Settings {
     cors: Option<Cors>,
     api_key: Secret,
     rate_limit: Option<RateLimit>,
-    /// The memory for lines and spans that are being handed on. To avoid a deadlock, a request takes
-    /// it after the memory for its body.
-    handing_on: Room,
 }
 
 /// The content of a request.
@@ -114,8 +102,6 @@ impl PushApi for FaroApi {
             cors: (!origins.is_empty()).then(|| Cors::new(origins, &HEADERS, &["Retry-After"])),
             api_key,
             rate_limit: rate.map(RateLimit::new),
-            // A request has lines and spans.
-            handing_on: Room::new(bytes_max.saturating_mul(2 * EXPANSION_MAX)),
         };
         let limits =
             RequestLimits::new(bytes_max, READ, HAND_ON).with_size_argument("max_allowed_payload_size");
@@ -148,35 +134,33 @@ impl PushApi for FaroApi {
 
 async fn answer(push: Arc<Push<FaroApi>>, request: Request) -> Response {
     let cors = push.settings().cors.as_ref().map(|cors| cors.headers(request.headers(), false));
-    let mut response = take(&push, request).await.map(|()| (StatusCode::ACCEPTED, "ok")).into_response();
+    let mut response =
+        Box::pin(take(&push, request)).await.map(|()| (StatusCode::ACCEPTED, "ok")).into_response();
     response.headers_mut().extend(cors.unwrap_or_default());
     response
 }
 
 async fn take(push: &Arc<Push<FaroApi>>, request: Request) -> Result<(), Refusal> {
-    let Settings { api_key, rate_limit, handing_on, .. } = push.settings();
+    let Settings { api_key, rate_limit, .. } = push.settings();
     let (head, body) = request.into_parts();
     check_key(api_key, &head.headers)?;
     if let Some(limit) = rate_limit.as_ref().filter(|limit| !limit.rate.is_per_app) {
         take_token(push.api(), limit, Default::default())?;
     }
     let compression = compression(&head.headers)?;
-    let (body, reservation) = push.limits().receive(&head.headers, body).await?;
-    let forwarding = async {
-        let turn = push.api().parsing.0.clone().acquire_owned().await.expect("never closed");
-        // Parsing goes on if the page is closed, and keeps its memory until it has ended.
-        let parsing = push.decode(move |push| {
-            let content = content(push, body, compression);
-            drop(reservation);
-            (content, turn)
-        });
-        let (content, turn) = parsing.await;
-        let content = content?;
-        let _room = handing_on.take(content.bytes()).await;
-        drop(turn);
-        hand_on(push, content).await
+    // The body may be decoded more than once, but takes only one token.
+    let mut app_limit = rate_limit.as_ref().filter(|limit| limit.rate.is_per_app);
+    let decode = |body, memory: &mut Reservation| {
+        let body = push.limits().unpack(body, compression, memory)?;
+        memory.add(body.len() * COPIES + json_elements(&body) * ELEMENT_BYTES)?;
+        let body = mended_json(&body).map_or(body, Bytes::from);
+        let payload = Payload::parse(&body)?;
+        if let Some(limit) = app_limit.take() {
+            take_token(push.api(), limit, [payload.app("name"), payload.app("environment")])?;
+        }
+        content(push, &payload, memory)
     };
-    push.limits().in_time(forwarding).await
+    push.take(body, decode, |content, _| hand_on(push, content)).await
 }
 
 /// Takes a token of the rate limit.
@@ -189,21 +173,18 @@ fn take_token(api: &FaroApi, limit: &RateLimit, app: [String; 2]) -> Result<(), 
     Ok(())
 }
 
-/// Decompresses and converts a body.
-fn content(push: &Push<FaroApi>, body: Bytes, compression: Compression) -> Result<Content, Refusal> {
-    let Settings { form, logs, traces, rate_limit, .. } = push.settings();
-    let body = push.limits().unpack(body, compression)?;
-    let body = mended_json(&body).map_or(body, Bytes::from);
-    let payload = Payload::parse(&body)?;
-    if let Some(limit) = rate_limit.as_ref().filter(|limit| limit.rate.is_per_app) {
-        take_token(push.api(), limit, [payload.app("name"), payload.app("environment")])?;
-    }
+/// Converts a payload.
+fn content(
+    push: &Push<FaroApi>,
+    payload: &Payload<'_>,
+    memory: &mut Reservation,
+) -> Result<Content, Refusal> {
+    let Settings { form, logs, traces, .. } = push.settings();
     let most = push.limits().bytes_max().saturating_mul(EXPANSION_MAX);
-    Ok(Content {
-        counts: payload.counts(),
-        streams: if logs.is_empty() { Vec::new() } else { payload.streams(form, most)? },
-        spans: if traces.is_empty() { None } else { payload.spans(most)? },
-    })
+    let spans = if traces.is_empty() { None } else { payload.spans(most)? };
+    memory.add(spans.as_ref().map_or(0, expanded_otlp_bytes))?;
+    let streams = if logs.is_empty() { Vec::new() } else { payload.streams(form, most, memory)? };
+    Ok(Content { streams, spans, counts: payload.counts() })
 }
 
 /// Hands on the spans and the lines, or neither: after a refusal, the page sends both again.
@@ -243,14 +224,6 @@ async fn hand_on_lines(push: &Push<FaroApi>, mut streams: Vec<LogStream>) -> Res
     push.settings().logs.hand_on(&batch).await.inspect_err(|_| {
         api.log_errors.fetch_add(1, Relaxed);
     })
-}
-
-impl Content {
-    /// Returns the number of bytes in memory.
-    fn bytes(&self) -> usize {
-        let lines = self.streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.line.len());
-        lines.sum::<usize>() + self.spans.as_ref().map_or(0, |spans| spans.body.len())
-    }
 }
 
 /// Compares the key of the request. The time does not depend on the position of the first difference.

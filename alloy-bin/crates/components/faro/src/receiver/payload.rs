@@ -12,6 +12,10 @@ use super::signal::{Kind, Object, shared_fields, text};
 use alloy_formats::telemetry::{Labels, LogEntry, LogStream, OtlpBatch, Signal};
 use alloy_otlp_core::otlp_from_json;
 use alloy_server::Refusal;
+use alloy_system::memory::Reservation;
+
+/// The forms in which a line is in memory: as it is written here, changed by a stage, and encoded.
+const COPIES: usize = 3;
 
 /// How lines are written.
 #[derive(Debug)]
@@ -67,7 +71,12 @@ impl<'b> Payload<'b> {
 
     /// Writes a line for each signal. All lines together have at most `bytes_max` bytes: every line
     /// repeats what the signals share, so a small body could become many times as large.
-    pub(super) fn streams(&self, form: &Form, bytes_max: usize) -> Result<Vec<LogStream>, Refusal> {
+    pub(super) fn streams(
+        &self,
+        form: &Form,
+        bytes_max: usize,
+        memory: &mut Reservation,
+    ) -> Result<Vec<LogStream>, Refusal> {
         let nothing = Object::new();
         let shared = shared_fields(self.meta.as_ref().unwrap_or(&nothing));
         let release = self.app("release");
@@ -86,6 +95,7 @@ impl<'b> Payload<'b> {
                     return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
                 }
                 let labels = form.labels_of(&line);
+                memory.add((text.len() + labels.as_ref().packed().len()) * COPIES)?;
                 let place = *places.entry(labels.clone()).or_insert_with(|| {
                     streams.push(LogStream { labels, entries: Vec::new() });
                     streams.len() - 1

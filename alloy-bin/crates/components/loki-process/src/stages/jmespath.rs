@@ -12,14 +12,37 @@ use ArgumentType::{Any, Array, Number, Object, String as Text};
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(runtime);
 
+/// The most operators of an expression. The library has no limit, and needs stack for each level of the tree.
+const OPERATORS_MAX: usize = 128;
+
 /// Compiles an expression. The error is human-readable.
 pub(super) fn compile(text: &str) -> Result<Expression<'static>, String> {
+    if operators(text) > OPERATORS_MAX {
+        return Err(format!(
+            "a JMESPath expression can have {OPERATORS_MAX} operators and brackets, not more"
+        ));
+    }
     let expression = RUNTIME.compile(text);
     let expression = expression.map_err(|error| format!("{text:?} is no JMESPath expression: {error}"))?;
     match unknown_function(expression.as_ast()) {
         Some(name) => Err(format!("{text:?} calls {name}, which is no function of JMESPath")),
         None => Ok(expression),
     }
+}
+
+/// Returns the number of characters outside of quotes that can add a level to the tree of an expression.
+fn operators(text: &str) -> usize {
+    let (mut count, mut quote, mut is_escaped) = (0, None, false);
+    for character in text.chars() {
+        match quote {
+            _ if std::mem::take(&mut is_escaped) => {}
+            Some(_) if character == '\\' => is_escaped = true,
+            Some(open) => quote = quote.filter(|_| character != open),
+            None if matches!(character, '"' | '\'' | '`') => quote = Some(character),
+            None => count += usize::from("([{.|&!<>=*".contains(character)),
+        }
+    }
+    count
 }
 
 /// Returns the first function in the expression that does not exist.
@@ -240,6 +263,16 @@ mod tests {
         ] {
             assert!(compile(wrong).unwrap().search(&document).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn an_expression_that_would_overflow_the_stack_is_refused() {
+        for (open, close) in [("(", ")"), ("[", "]"), ("!", ""), ("a.", ""), ("a || ", ""), ("{a: ", "}")] {
+            let nested = |depth: usize| compile(&format!("{}a{}", open.repeat(depth), close.repeat(depth)));
+            assert!(nested(20).is_ok(), "{open}");
+            assert!(nested(10_000).is_err_and(|error| error.contains("128 operators")), "{open}");
+        }
+        assert!(compile(&format!("\"{}\"", ".".repeat(1000))).is_ok());
     }
 
     #[test]

@@ -73,6 +73,8 @@ pub enum GaugeAction {
 /// The most series of one metric. Each takes about 300 bytes. Lines with further label sets are not
 /// counted.
 pub const SERIES_MAX: usize = 50_000;
+/// The shortest time between two searches for idle series at that limit, because each looks at all series.
+const SWEEP_INTERVAL_NS: u64 = 1_000_000_000;
 
 impl Metric {
     /// Returns the type in Prometheus' text format.
@@ -178,6 +180,8 @@ struct Family {
     metric: Arc<Metric>,
     series: HashMap<Labels, State>,
     is_full: bool,
+    /// The time at which idle series were last removed.
+    swept_ns: i64,
 }
 
 #[derive(Debug, Default)]
@@ -197,10 +201,13 @@ impl Series {
                 metric: metric.clone(),
                 series: HashMap::new(),
                 is_full: false,
+                swept_ns: 0,
             });
             let labels = exposed(&labels, &metric);
             if family.series.len() >= SERIES_MAX && !family.series.contains_key(&labels) {
-                family.remove_idle(now_ns);
+                if now_ns.abs_diff(family.swept_ns) >= SWEEP_INTERVAL_NS {
+                    family.remove_idle(now_ns);
+                }
                 if family.series.len() >= SERIES_MAX {
                     if !std::mem::replace(&mut family.is_full, true) {
                         let name = &metric.name;
@@ -260,6 +267,7 @@ impl Series {
 
 impl Family {
     fn remove_idle(&mut self, now_ns: i64) {
+        self.swept_ns = now_ns;
         let idle_ns = i64::try_from(self.metric.idle.as_nanos()).unwrap_or(i64::MAX);
         self.series.retain(|_, state| now_ns.saturating_sub(state.changed_ns) < idle_ns);
     }

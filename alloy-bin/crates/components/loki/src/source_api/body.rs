@@ -6,18 +6,17 @@ use bytes::Bytes;
 
 use alloy_formats::telemetry::LogEntry;
 use alloy_formats::{
-    Compression, LokiRequestError, PushedStream, decompressed_len, read_loki_json, read_loki_push,
+    Compression, LokiRequestError, PushedStream, json_elements, read_loki_json, read_loki_push,
 };
 use alloy_server::{Refusal, RequestLimits};
+use alloy_system::memory::Reservation;
 
-/// The maximum ratio between the decompressed and the compressed size of deflate.
-const DEFLATE_RATIO_MAX: usize = 1032;
-/// The minimum number of bytes in the body for each line; it limits the number of lines. A line
-/// needs about 60 bytes of memory besides its text. A line with a time takes at least 16 bytes of
-/// the body.
-const BYTES_PER_LINE_MIN: usize = 8;
-/// The number of lines that is always allowed, however small the body is.
-const LINES_MIN: usize = 1000;
+/// The memory of a stream, a label, a line or a pair of its metadata beside the text, here and in a stage.
+const ELEMENT_BYTES: usize = 256;
+/// The copies of the lines that consumers make: changed by a stage, and encoded.
+const COPIES: usize = 2;
+/// The memory for a line that a stage parses, as a multiple of its length. Stages parse one line at a time.
+const PARSED_RATIO: usize = 16;
 
 /// The format of a body.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -66,42 +65,49 @@ impl Form {
         Ok(Form { packing, content })
     }
 
-    /// Returns the number of bytes that reading this body may need, as far as this can be known in
-    /// advance.
-    pub(super) fn cost(self, body: &[u8], bytes_max: usize) -> usize {
-        let unpacked = match (self.packing, self.content) {
-            (Compression::None, Content::Protobuf) => decompressed_len(body).unwrap_or_default(),
-            (Compression::None, _) => body.len(),
-            // The decompressed data is again compressed, with snappy.
-            (_, Content::Protobuf) => bytes_max,
-            _ => body.len().saturating_mul(DEFLATE_RATIO_MAX),
-        };
-        let unpacked = unpacked.min(bytes_max);
-        // There may be a line in every two bytes, and each one needs additional memory.
-        if self.content == Content::Lines { unpacked.saturating_mul(BYTES_PER_LINE_MIN) } else { unpacked }
-    }
-
     /// Decompresses and reads the body.
-    pub(super) fn read(self, body: Bytes, limits: &RequestLimits) -> Result<Vec<PushedStream>, Refusal> {
-        let body = limits.unpack(body, self.packing)?;
-        let lines_max = |body: &Bytes| (body.len() / BYTES_PER_LINE_MIN).max(LINES_MIN);
-        match self.content {
-            Content::Protobuf => {
-                let body = limits.unpack_snappy(&body)?;
-                read_loki_push(&body, lines_max(&body)).map_err(refused)
-            }
-            Content::Json => read_loki_json(&body, lines_max(&body)).map_err(refused),
-            Content::Lines => Ok(vec![PushedStream { labels: Ok(Vec::new()), entries: lines(&body) }]),
+    pub(super) fn read(
+        self,
+        body: Bytes,
+        limits: &RequestLimits,
+        memory: &mut Reservation,
+    ) -> Result<Vec<PushedStream>, Refusal> {
+        let mut body = limits.unpack(body, self.packing, memory)?;
+        if self.content == Content::Protobuf {
+            body = limits.unpack_snappy(&body, memory)?;
         }
+        memory.add(body.len() * COPIES)?;
+        let before = memory.bytes();
+        let streams = match self.content {
+            Content::Protobuf => memory.add_enough(4 * body.len(), |bytes| {
+                Some(read_loki_push(&body, bytes / ELEMENT_BYTES))
+                    .filter(|read| !matches!(read, Err(LokiRequestError::TooMany(_))))
+            })?,
+            Content::Json => {
+                // A line is a list of two values, and its text is copied.
+                memory.add(body.len() + json_elements(&body) * ELEMENT_BYTES / 2)?;
+                read_loki_json(&body, usize::MAX)
+            }
+            Content::Lines => {
+                memory.add(memchr::memchr_iter(b'\n', &body).count() * ELEMENT_BYTES)?;
+                Ok(vec![PushedStream { labels: Ok(Vec::new()), entries: lines(&body) }])
+            }
+        };
+        let streams = streams.map_err(|error| Refusal::malformed(error.to_string()))?;
+        let lengths = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.line.len());
+        let parsed = lengths.max().unwrap_or_default() * PARSED_RATIO;
+        memory.resize(streams.iter().map(stream_bytes).fold(before + parsed, usize::saturating_add))?;
+        Ok(streams)
     }
 }
 
-fn refused(error: LokiRequestError) -> Refusal {
-    let status = match error {
-        LokiRequestError::TooMany(_) => StatusCode::PAYLOAD_TOO_LARGE,
-        _ => StatusCode::BAD_REQUEST,
-    };
-    Refusal::new(status, error.to_string())
+/// Returns the memory for a stream beside its texts. The labels count for each line, because a stage that sets a label
+/// copies them.
+fn stream_bytes(stream: &PushedStream) -> usize {
+    let labels = stream.labels.as_deref().unwrap_or_default();
+    let label_bytes: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let own = (1 + labels.len()) * ELEMENT_BYTES;
+    (ELEMENT_BYTES + label_bytes).saturating_mul(stream.entries.len()).saturating_add(own)
 }
 
 /// Returns the lines that are not empty, without their line ends.

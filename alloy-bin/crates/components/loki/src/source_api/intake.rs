@@ -13,13 +13,11 @@ use super::arguments::Arguments;
 use super::body::Form;
 use super::shape::{Shape, Shaped};
 use alloy_component::{Fanout, Reason, discard};
+use alloy_formats::PushedStream;
 use alloy_formats::telemetry::{LogBatch, metrics};
-use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route};
+use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
 use alloy_system::UniqueTimes;
 
-/// The limit for the total size of all bodies that are being decompressed, as a multiple of the
-/// largest allowed body.
-const LARGEST_BODIES: usize = 2;
 /// The maximum length of a tenant's name, as in Loki.
 const TENANT_BYTES_MAX: usize = 150;
 
@@ -41,9 +39,6 @@ metrics! {
 pub struct Settings {
     next: Fanout<LogBatch>,
     shape: Shape,
-    /// The memory for decompressed bodies. To avoid a deadlock, a request takes it after the memory
-    /// for its received body.
-    unpacking: Room,
 }
 
 impl PushApi for LokiApi {
@@ -56,13 +51,7 @@ impl PushApi for LokiApi {
         let Arguments { forward_to, listen, protection, shape, bounds } = arguments;
         let limits = RequestLimits::new(bounds.bytes, bounds.read, bounds.write)
             .with_size_argument("max_send_message_size");
-        let unpacking = Room::new(bounds.bytes.saturating_mul(LARGEST_BODIES));
-        PushConfig::new(
-            listen,
-            protection,
-            limits,
-            Settings { next: Fanout::new(forward_to), shape, unpacking },
-        )
+        PushConfig::new(listen, protection, limits, Settings { next: Fanout::new(forward_to), shape })
     }
 
     fn routes() -> Router<Arc<Intake<Self>>> {
@@ -85,16 +74,10 @@ async fn take(
     let (head, body) = request.into_parts();
     let form = form(&head.headers)?;
     let tenant = tenant(&head.headers)?;
-    let (body, reservation) = push.limits().receive(&head.headers, body).await?;
-    let api = push.api();
-    api.bytes.fetch_add(body.len() as u64, Relaxed);
-    let forwarding = async {
-        let Settings { next, shape, unpacking } = push.settings();
-        let bytes_max = push.limits().bytes_max();
-        let most = bytes_max.saturating_mul(LARGEST_BODIES);
-        let _unpacked = unpacking.take(form.cost(&body, bytes_max).min(most)).await;
-        let streams = push.decode(move |push| form.read(body, push.limits())).await?;
-        drop(reservation);
+    let (push, api) = (&*push, push.api());
+    let forward = |streams: Vec<PushedStream>, bytes: usize| async move {
+        let Settings { next, shape } = push.settings();
+        api.bytes.fetch_add(bytes as u64, Relaxed);
         let first_ns = api.times.reserve(streams.iter().map(|stream| stream.entries.len()).sum());
         let Shaped { batches, dropped, wrong } =
             shape.shape(streams, tenant.as_deref(), push.lanes(), first_ns);
@@ -109,7 +92,7 @@ async fn take(
             Some(reason) => Err(Refusal::malformed(format!("streams were left out; the first: {reason}"))),
         }
     };
-    push.limits().in_time(forwarding).await
+    push.take(body, |body, memory| form.read(body, push.limits(), memory), forward).await
 }
 
 /// Returns the tenant of the request, if it names one. A name that Loki would not accept is an

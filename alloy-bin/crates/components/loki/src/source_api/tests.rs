@@ -220,11 +220,14 @@ async fn what_is_wrong_or_too_large_is_said_and_nothing_of_it_is_taken() {
     let api = Api::start("max_send_message_size = \"1MiB\"").await;
     let zeros = vec![0; 2 << 20];
     let gzip_header = ("content-encoding", "gzip");
+    let (mut stream, mut lines_with_long_labels) = (b"\x12\x00".repeat(10_000), Vec::new());
+    alloy_formats::put_bytes(&mut stream, 0x0a, format!("{{a=\"{}\"}}", "b".repeat(100_000)).as_bytes());
+    alloy_formats::put_bytes(&mut lines_with_long_labels, 0x0a, &stream);
     for (headers, body, status, reason) in [
         (&[][..], b"no snappy".to_vec(), 400, "the body is no block of snappy"),
         (&[], compress(b"no protobuf"), 400, "is no protobuf of a push"),
         (&[], compress(&zeros), 413, "more than 1048576 bytes (max_send_message_size)"),
-        (&[], compress(&b"\x0a\x00".repeat(2000)), 413, "more than 1000 streams"),
+        (&[], compress(&lines_with_long_labels), 413, "bytes of memory when it is decoded"),
         (&[], zeros.clone(), 413, "more than 1048576 bytes"),
         (&[gzip_header], gzip(&zeros), 413, "more than 1048576 bytes"),
         (&[JSON, gzip_header], gzip(&zeros), 413, "more than 1048576 bytes"),

@@ -148,6 +148,17 @@ fn wrong_arguments_say_what_to_do() {
 }
 
 #[test]
+fn series_with_long_names_have_a_limit_in_bytes() {
+    let mut totals = totals(EXPLICIT);
+    for number in 0..200 {
+        let spans = SPANS.replace("\"sell\"", &format!("\"{number}{}\"", "a".repeat(100_000)));
+        totals.add(&message(Signal::Traces, &spans), 8);
+        totals.sent(8);
+    }
+    assert!((80..100).contains(&totals.len()), "{} series", totals.len());
+}
+
+#[test]
 fn the_last_message_has_the_totals_of_new_series() {
     let mut totals = totals(EXPLICIT);
     totals.end();

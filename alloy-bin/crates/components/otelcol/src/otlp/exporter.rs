@@ -209,7 +209,9 @@ fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, limit: PieceLimit) -> 
     let mut rest = vec![batch.clone()];
     while let Some(part) = rest.pop() {
         let is_single = part.items <= 1;
-        if is_single || part.items <= limit.items && part.body.len() <= REQUEST_BYTES {
+        if is_single
+            || part.items <= limit.items && (part.body.len() <= REQUEST_BYTES || is_mostly_shared(&part))
+        {
             let body = packing.pack(part.signal, &part.body);
             if is_single || body.len() <= limit.packed_bytes {
                 pieces.push(Piece {
@@ -229,6 +231,13 @@ fn pieces(batch: &OtlpBatch, lane: u64, packing: Packing, limit: PieceLimit) -> 
         rest.push(otlp_part(&part, 0, half));
     }
     pieces
+}
+
+/// Returns true if both halves of a message would be nearly as large as the message, because each repeats its resource.
+fn is_mostly_shared(part: &OtlpBatch) -> bool {
+    let (half, nearly_all) = (part.items / 2, part.body.len() - part.body.len() / 16);
+    let is_large = |from, to| otlp_part(part, from, to).body.len() > nearly_all;
+    first_resource(part).len() > part.body.len() / 2 && is_large(0, half) && is_large(half, part.items)
 }
 
 fn now_ms() -> i64 {
@@ -300,5 +309,28 @@ impl Consumer<OtlpBatch> for Exporter {
 
     async fn flush(&self) {
         self.all.flush().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloy_formats::put_bytes;
+
+    use super::*;
+
+    #[test]
+    fn a_large_resource_is_not_repeated_for_each_item() {
+        let field = |tag: u8, content: &[u8]| {
+            let mut out = Vec::new();
+            put_bytes(&mut out, tag, content);
+            out
+        };
+        let resource = field(0x0a, &field(0x0a, &field(0x0a, &vec![b'a'; REQUEST_BYTES])));
+        let body = field(0x0a, &[resource, field(0x12, &b"\x12\x00".repeat(50))].concat());
+        let batch = OtlpBatch::new(Signal::Logs, body.into(), 50);
+        assert_eq!(
+            pieces(&batch, 0, Packing::None, PieceLimit { items: 100, packed_bytes: usize::MAX }).len(),
+            1
+        );
     }
 }

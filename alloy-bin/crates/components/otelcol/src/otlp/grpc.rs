@@ -12,14 +12,15 @@ use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_util::sync::CancellationToken;
 
-use super::ingest::{Encoding, Ingest, Refusal, Transport};
+use super::ingest::{Encoding, Ingest, Refusal, Transport, read_otlp};
+use super::jaeger;
 use super::listener::{Manners, Port, client_of};
 use super::reply::Reply;
 use super::settings::{GrpcProtocol, GrpcSettings};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
-use alloy_otlp::jaeger_protobuf_to_otlp;
 use alloy_otlp_core::{export_response, status};
+use alloy_system::memory::Reservation;
 
 /// The supported compressions, as listed in `grpc-accept-encoding`.
 const ENCODINGS: &str = "identity,gzip,zstd,deflate,snappy";
@@ -88,9 +89,9 @@ async fn answer(settings: &GrpcSettings, ingest: &Ingest, request: Request<Incom
     let client = client_of(request.extensions());
     let mut items = 0;
     let result = tokio::time::timeout(patience, async {
-        let (mut batch, _room) = message(settings, ingest, signal, compression, request.into_body()).await?;
+        let (mut batch, memory) = message(settings, ingest, signal, compression, request.into_body()).await?;
         (items, batch.client) = (batch.items, client);
-        ingest.deliver(&batch, patience).await
+        memory.process(ingest.deliver(&batch, patience)).await
     });
     let result =
         result.await.unwrap_or_else(|_| Err(Refusal::TimedOut(format!("not done within {patience:?}"))));
@@ -123,21 +124,16 @@ async fn message(
     signal: Signal,
     compression: Compression,
     body: Incoming,
-) -> Result<(OtlpBatch, alloy_server::Reservation), Refusal> {
+) -> Result<(OtlpBatch, Reservation), Refusal> {
     let bytes_max = settings.message_bytes_max;
-    let (body, mut room) = ingest.read(body, bytes_max + PREFIX_BYTES, PATIENCE).await?;
+    let (body, mut memory) = ingest.read(body, bytes_max + PREFIX_BYTES, PATIENCE).await?;
     let (is_compressed, message) = unframe(&body).map_err(Refusal::Malformed)?;
     let compression = if is_compressed { compression } else { Compression::None };
-    let batch = match settings.protocol {
-        GrpcProtocol::Otlp => {
-            ingest.decode((signal, Encoding::Protobuf), message, compression, bytes_max, &mut room).await?
-        }
-        GrpcProtocol::Jaeger => {
-            let read = |plain: Bytes| jaeger_protobuf_to_otlp(&plain).map_err(|error| error.to_string());
-            ingest.decode_by(read, true, message, compression, bytes_max, &mut room).await?
-        }
+    let read = |plain, memory: &mut Reservation| match settings.protocol {
+        GrpcProtocol::Otlp => read_otlp(signal, Encoding::Protobuf, plain, bytes_max, memory),
+        GrpcProtocol::Jaeger => jaeger::read_protobuf(&plain, memory),
     };
-    Ok((batch, room))
+    Ok((Ingest::decode(read, message, compression, bytes_max, &mut memory).await?, memory))
 }
 
 /// Removes the prefix of a message.

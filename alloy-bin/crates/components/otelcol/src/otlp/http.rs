@@ -17,6 +17,7 @@ use super::{jaeger, zipkin};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::{OtlpBatch, Signal};
 use alloy_otlp_core::{export_response, status};
+use alloy_system::memory::Reservation;
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";
@@ -143,7 +144,7 @@ async fn receive(
         return Err(HttpError::unsupported(text));
     };
     let bytes_max = settings.body_bytes_max;
-    let read = move |plain| read_otlp(signal, encoding, plain, bytes_max);
+    let read = move |plain, memory: &mut Reservation| read_otlp(signal, encoding, plain, bytes_max, memory);
     let (rejected, reason) = take(settings, ingest, request, signal, read).await?;
     Ok(taken_but(signal, rejected, &reason, encoding))
 }
@@ -167,21 +168,18 @@ pub(super) async fn take(
     ingest: &Ingest,
     request: Request<Incoming>,
     signal: Signal,
-    read: impl FnOnce(Bytes) -> Result<OtlpBatch, String> + Send + 'static,
+    read: impl Fn(Bytes, &mut Reservation) -> Result<OtlpBatch, Refusal> + Send,
 ) -> Result<(u64, String), HttpError> {
     let (head, body) = request.into_parts();
     let compression = compression(settings, &head.headers).map_err(|text| HttpError::unsupported(&text))?;
-    let is_copied = compression != Compression::None
-        || settings.protocol != HttpProtocol::Otlp
-        || content_type(&head.headers) == Some(Encoding::Json);
     let bytes_max = settings.body_bytes_max;
     let mut items = 0;
     let result = async {
-        let (body, mut room) = ingest.read(body, bytes_max, settings.read_timeout).await?;
-        let mut batch = ingest.decode_by(read, is_copied, body, compression, bytes_max, &mut room).await?;
+        let (body, mut memory) = ingest.read(body, bytes_max, settings.read_timeout).await?;
+        let mut batch = Ingest::decode(read, body, compression, bytes_max, &mut memory).await?;
         items = batch.items;
         batch.client = client_of(&head.extensions);
-        ingest.deliver(&batch, settings.write_timeout).await
+        memory.process(ingest.deliver(&batch, settings.write_timeout)).await
     };
     let result = result.await;
     ingest.count(Transport::Http, signal, items, result.as_ref().map(drop));

@@ -1,29 +1,25 @@
-//! The decoding of messages and their delivery to the consumers. The total memory of all requests
-//! is limited. A request that would exceed the limit is refused, and its client is asked to retry
-//! later.
+//! The decoding of messages and their delivery to the consumers, within the agent's memory budget. A request for which
+//! there is no room is refused, and its client is asked to retry later.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::Output;
 use alloy_component::ConsumeError;
+use alloy_formats::Compression;
 use alloy_formats::telemetry::{Collect, OtlpBatch, Page, Signal, metrics, write_metrics};
-use alloy_formats::{Compression, UnpackError, unpack};
-use alloy_otlp_core::{check_otlp, otlp_from_json};
-use alloy_server::{BodyError, Reservation, Room, count_refusal};
+use alloy_otlp_core::{check_otlp, expanded_otlp_bytes, otlp_expands_beyond, otlp_from_json};
+use alloy_server::{BodyError, count_refusal, read_body, request_reservation, unpack_body};
+use alloy_system::memory::{Budget, Reservation, Shortage};
 use hyper::StatusCode;
 
-/// Memory limit for all requests of a receiver, in bytes. It includes the data as received and
-/// after decompression. Six of the largest requests that HTTP accepts by default fit into it.
-pub(super) const MEMORY_BYTES: usize = 128 << 20;
-/// Size from which on messages are decompressed and checked on a thread for blocking work.
-const LARGE_BYTES: usize = 256 << 10;
+/// The copies of a message that are reserved while it is read: with repaired texts, or in another encoding.
+const READ_COPIES: usize = 3;
 /// Time after which a client may retry if the reason takes a while to change, such as a full log or
 /// a component that is starting.
 const LATER: Duration = Duration::from_secs(5);
@@ -33,10 +29,9 @@ const SOON: Duration = Duration::from_secs(1);
 /// The part of a receiver between its ports and its consumers.
 pub struct Ingest {
     output: Mutex<Output>,
-    memory: Room,
-    /// Limit for the number of messages that are decompressed at the same time. Their memory is
-    /// only known afterwards.
-    unpacking: Semaphore,
+    budget: Arc<Budget>,
+    /// The part of the budget that the requests of this receiver hold.
+    reserved_bytes: Arc<AtomicUsize>,
     /// Cancelled when no new messages are accepted.
     pub(super) draining: CancellationToken,
     metrics: IngestMetrics,
@@ -93,25 +88,41 @@ impl From<BodyError> for Refusal {
     fn from(error: BodyError) -> Self {
         match error {
             BodyError::TooLarge(_) => Refusal::TooLarge(error.to_string()),
-            BodyError::NoRoom => Refusal::Full(error.to_string(), SOON),
+            BodyError::Memory(shortage) => shortage.into(),
+            BodyError::Malformed(reason) => Refusal::Malformed(reason),
             _ => Refusal::TimedOut(error.to_string()),
         }
+    }
+}
+
+impl From<Shortage> for Refusal {
+    fn from(shortage: Shortage) -> Self {
+        match shortage {
+            Shortage::TooLarge(_) => Refusal::TooLarge(shortage.to_string()),
+            _ => Refusal::Full(shortage.to_string(), SOON),
+        }
+    }
+}
+
+impl Refusal {
+    /// Refuses a message that a decoder cannot read.
+    pub(super) fn malformed(error: impl ToString) -> Self {
+        Refusal::Malformed(error.to_string())
     }
 }
 
 impl Ingest {
     /// Creates an ingest that passes messages to `output`.
     pub fn new(output: Output) -> Self {
-        Ingest::within(MEMORY_BYTES, output)
+        Ingest::within(Budget::shared().clone(), output)
     }
 
-    /// Creates an ingest with a different memory limit.
-    pub(super) fn within(memory_bytes: usize, output: Output) -> Self {
-        let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    /// Creates an ingest with a different budget.
+    pub(super) fn within(budget: Arc<Budget>, output: Output) -> Self {
         Ingest {
             output: Mutex::new(output),
-            memory: Room::new(memory_bytes),
-            unpacking: Semaphore::new(workers),
+            budget,
+            reserved_bytes: Arc::default(),
             draining: CancellationToken::new(),
             metrics: IngestMetrics::default(),
         }
@@ -127,6 +138,11 @@ impl Ingest {
         self.draining.cancel();
     }
 
+    /// Returns an empty reservation for a message of at most `bytes_max` bytes.
+    pub(super) fn reservation(&self, bytes_max: usize) -> Reservation {
+        request_reservation(&self.budget, bytes_max).counted_in(self.reserved_bytes.clone())
+    }
+
     /// Reads the body of a request.
     pub(super) async fn read(
         &self,
@@ -134,63 +150,31 @@ impl Ingest {
         bytes_max: usize,
         patience: Duration,
     ) -> Result<(Bytes, Reservation), Refusal> {
-        let mut room = self.memory.reservation();
-        let body = match tokio::time::timeout(patience, room.read(body, bytes_max)).await {
-            Ok(body) => body?,
-            Err(_) => return Err(Refusal::TimedOut(format!("the request did not come within {patience:?}"))),
-        };
-        Ok((body, room))
-    }
-
-    /// Decompresses a message and checks all of it.
-    pub(super) async fn decode(
-        &self,
-        (signal, encoding): (Signal, Encoding),
-        body: Bytes,
-        compression: Compression,
-        bytes_max: usize,
-        room: &mut Reservation,
-    ) -> Result<OtlpBatch, Refusal> {
-        let read = move |plain| read_otlp(signal, encoding, plain, bytes_max);
-        let is_copied = compression != Compression::None || encoding == Encoding::Json;
-        self.decode_by(read, is_copied, body, compression, bytes_max, room).await
-    }
-
-    /// Decompresses a message and reads it with this function. `is_copied` is true if the result
-    /// needs memory of its own.
-    #[allow(clippy::too_many_arguments, reason = "what a request consists of")]
-    pub(super) async fn decode_by(
-        &self,
-        read: impl FnOnce(Bytes) -> Result<OtlpBatch, String> + Send + 'static,
-        is_copied: bool,
-        body: Bytes,
-        compression: Compression,
-        bytes_max: usize,
-        room: &mut Reservation,
-    ) -> Result<OtlpBatch, Refusal> {
-        let _turn = match is_copied {
-            true => Some(self.unpacking.acquire().await.expect("never closed")),
-            false => None,
-        };
-        let before = body.len();
-        let read = move || -> Result<OtlpBatch, Refusal> {
-            let plain = unpack(body, compression, bytes_max).map_err(|error| match error {
-                UnpackError::TooLong(_) => Refusal::TooLarge(error.to_string()),
-                _ => Refusal::Malformed(error.to_string()),
-            })?;
-            read(plain).map_err(Refusal::Malformed)
-        };
-        let batch = if before < LARGE_BYTES {
-            read()?
-        } else {
-            tokio::task::spawn_blocking(read)
-                .await
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?
-        };
-        if is_copied {
-            room.grow_to(before + batch.body.len())?;
+        let mut memory = self.reservation(bytes_max);
+        match tokio::time::timeout(patience, read_body(body, bytes_max, &mut memory)).await {
+            Ok(body) => Ok((body?, memory)),
+            Err(_) => Err(Refusal::TimedOut(format!("the request did not come within {patience:?}"))),
         }
-        Ok(batch)
+    }
+
+    /// Decompresses a message, reads it with `read`, and reserves what the consumers need for it. `read` reserves what it
+    /// needs beyond three copies of the message.
+    pub(super) async fn decode(
+        read: impl Fn(Bytes, &mut Reservation) -> Result<OtlpBatch, Refusal>,
+        body: Bytes,
+        compression: Compression,
+        bytes_max: usize,
+        memory: &mut Reservation,
+    ) -> Result<OtlpBatch, Refusal> {
+        let decode = move |memory: &mut Reservation| {
+            let plain = unpack_body(body.clone(), compression, bytes_max, memory)?;
+            memory.add(plain.len() * READ_COPIES)?;
+            let batch = read(plain, memory)?;
+            // Only the body and the batch are left.
+            memory.resize((body.len() + batch.body.len()).saturating_add(expanded_otlp_bytes(&batch)))?;
+            Ok(batch)
+        };
+        memory.decode(decode).await
     }
 
     /// Passes the batch to the consumers. `Ok` means that they have accepted it, and contains the
@@ -268,7 +252,7 @@ impl Ingest {
         }
         write_metrics! { page,
             /// Memory of requests that are not answered yet.
-            gauge("alloy_otelcol_receiver_request_bytes") = self.memory.used_bytes(),
+            gauge("alloy_otelcol_receiver_request_bytes") = self.reserved_bytes.load(Ordering::Relaxed),
         }
     }
 }
@@ -279,9 +263,16 @@ pub(super) fn read_otlp(
     encoding: Encoding,
     plain: Bytes,
     bytes_max: usize,
-) -> Result<OtlpBatch, String> {
+    memory: &Reservation,
+) -> Result<OtlpBatch, Refusal> {
     match encoding {
-        Encoding::Protobuf => check_otlp(signal, plain).map_err(|error| error.to_string()),
-        Encoding::Json => otlp_from_json(signal, &plain, bytes_max).map_err(|error| error.to_string()),
+        // A large message that can never fit is not worth its check.
+        Encoding::Protobuf
+            if !memory.is_light() && otlp_expands_beyond(signal, &plain, memory.bytes_max()) =>
+        {
+            Err(Shortage::TooLarge(memory.bytes_max()).into())
+        }
+        Encoding::Protobuf => check_otlp(signal, plain).map_err(Refusal::malformed),
+        Encoding::Json => otlp_from_json(signal, &plain, bytes_max).map_err(Refusal::malformed),
     }
 }

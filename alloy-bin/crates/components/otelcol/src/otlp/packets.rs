@@ -15,10 +15,16 @@ use super::ingest::Ingest;
 use alloy_component::{Attempt, Reason, discard};
 use alloy_formats::telemetry::{OtlpBatch, Page, write_metrics};
 use alloy_otlp::{ThriftProtocol, jaeger_packet_to_otlp};
-use alloy_otlp_core::join_otlp;
+use alloy_otlp_core::{expanded_otlp_bytes, join_otlp};
 use alloy_server::datagrams;
 use alloy_server::sockets::bind_udp;
+use alloy_system::memory::Reservation;
 
+const NO_MEMORY: Reason = Reason::lost(
+    "no_memory",
+    "the memory budget has no room for a packet",
+    "Raise --memory.budget, or send the spans over gRPC or HTTP.",
+);
 const MALFORMED: Reason = Reason::lost(
     "malformed",
     "a packet has no spans of Jaeger",
@@ -27,10 +33,13 @@ const MALFORMED: Reason = Reason::lost(
 
 /// The time that the consumers have for packets.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The number of packets that wait for the consumers, as in Jaeger's agent. They take at most 64 MiB.
+/// The number of packets that wait for the consumers, as in Jaeger's agent. They draw on the memory budget.
 const QUEUE_MAX: usize = 1000;
 /// The largest packet of UDP.
 const PACKET_BYTES_MAX: usize = 65_535;
+
+/// The spans of a packet, and their part of the memory budget.
+type Packet = (OtlpBatch, Reservation);
 
 /// A port for packets.
 pub struct Packets {
@@ -73,10 +82,10 @@ impl Packets {
             let mut packet = vec![0; PACKET_BYTES_MAX];
             while let Some(received) = stop.run_until_cancelled(socket.recv_from(&mut packet)).await {
                 let Ok((length, client)) = received else { continue };
-                self.put(&packet[..length], client, &queue).await;
+                self.put(&packet[..length], client, &queue, ingest).await;
             }
             while let Ok((length, client)) = socket.try_recv_from(&mut packet) {
-                self.put(&packet[..length], client, &queue).await;
+                self.put(&packet[..length], client, &queue, ingest).await;
             }
         };
         tokio::join!(
@@ -86,11 +95,18 @@ impl Packets {
         );
     }
 
-    async fn put(&self, packet: &[u8], client: SocketAddr, queue: &mpsc::Sender<OtlpBatch>) {
+    async fn put(&self, packet: &[u8], client: SocketAddr, queue: &mpsc::Sender<Packet>, ingest: &Ingest) {
         match jaeger_packet_to_otlp(packet, self.protocol) {
             Ok(mut batch) => {
                 batch.client = Some(client.ip().to_canonical());
-                let _ = queue.send(batch).await;
+                let mut memory = ingest.reservation(PACKET_BYTES_MAX);
+                match memory.resize_soon(batch.body.len().saturating_add(expanded_otlp_bytes(&batch))).await {
+                    Ok(()) => drop(queue.send((batch, memory)).await),
+                    Err(shortage) => {
+                        discard(&NO_MEMORY, batch.items.into(), format_args!("from {client}: {shortage}"));
+                        self.refused.fetch_add(1, Ordering::Relaxed);
+                    }
+                }
             }
             Err(error) => {
                 discard(&MALFORMED, 0, format_args!("from {client}: {error}"));
@@ -100,9 +116,10 @@ impl Packets {
     }
 
     /// Passes on the packets that wait, those of one client as one message.
-    async fn pass_on(&self, mut waiting: mpsc::Receiver<OtlpBatch>, ingest: &Ingest) {
-        let mut packets = Vec::new();
-        while waiting.recv_many(&mut packets, QUEUE_MAX).await > 0 {
+    async fn pass_on(&self, mut waiting: mpsc::Receiver<Packet>, ingest: &Ingest) {
+        let mut received = Vec::new();
+        while waiting.recv_many(&mut received, QUEUE_MAX).await > 0 {
+            let (packets, _memory): (Vec<OtlpBatch>, Vec<Reservation>) = received.drain(..).unzip();
             for of_client in packets.chunk_by(|one, next| one.client == next.client) {
                 let Some(mut batch) = join_otlp(of_client) else { continue };
                 batch.client = of_client[0].client;
@@ -110,7 +127,6 @@ impl Packets {
                 let count = if taken.is_ok() { &self.taken } else { &self.refused };
                 count.fetch_add(of_client.len() as u64, Ordering::Relaxed);
             }
-            packets.clear();
         }
     }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Handler;
-use super::ingest::MEMORY_BYTES;
 use alloy_config::{Body, ByteSize, Decode};
 use alloy_formats::Compression;
 use alloy_formats::telemetry::Signal;
@@ -195,7 +194,7 @@ fn auth(body: &mut Body<'_>) -> Option<Arc<Handler>> {
 
 fn size(body: &mut Body<'_>, name: &str, default: u64) -> usize {
     let size = body.optional(name, ByteSize(default)).0;
-    let most = MEMORY_BYTES as u64 / 2;
+    let most = 64 << 20;
     if size == 0 || size > most {
         body.error_at(name, format!("must be above zero and at most {}", ByteSize(most)));
     }

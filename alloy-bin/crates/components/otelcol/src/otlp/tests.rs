@@ -93,7 +93,10 @@ async fn receiver_with(change: impl Fn(&mut GrpcSettings, &mut HttpSettings)) ->
 fn serve(grpc: GrpcSettings, http: HttpSettings) -> Receiver {
     let (grpc, http) = (Arc::new(grpc), Arc::new(http));
     let script = Arc::new(Script::default());
-    let ingest = Arc::new(Ingest::within(MEMORY_BYTES, Output::all(script.clone() as OtelConsumer)));
+    let ingest = Arc::new(Ingest::within(
+        alloy_system::memory::Budget::new(MEMORY_BYTES),
+        Output::all(script.clone() as OtelConsumer),
+    ));
     let stop = CancellationToken::new();
     let ports = (grpc.bind().expect("a port"), http.bind().expect("a port"));
     let scheme = if http.tls.is_some() { "https" } else { "http" };

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::edges::{Edge, Edges, Outcome};
 use super::settings::Settings;
-use crate::spanmetrics::{ArrivalTime, Histogram, Owned, Series, Start, Table};
+use crate::spanmetrics::{ArrivalTime, Histogram, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess};
 use crate::summaries::Instance;
 use alloy_component::{Reason, discard};
 use alloy_formats::proto::otlp::span_kind::{CLIENT, CONSUMER, PRODUCER, SERVER};
@@ -177,7 +177,10 @@ impl Graph {
             key
         });
         let instance = self.instance.of_member();
-        let has_room = self.totals.len() < SERIES_MAX;
+        let is_short = excess(&key) == 0
+            || self.totals.has(&key)
+            || self.totals.long_bytes() + excess(&key) <= LONG_KEYS_BYTES_MAX;
+        let has_room = self.totals.len() < SERIES_MAX && is_short;
         self.totals.series(&key, has_room, now, instance, attributes).0.count += 1;
         if edge.has_failed {
             self.failed.series(&key, has_room, now, instance, attributes).0.count += 1;

@@ -16,5 +16,7 @@ mod totals;
 
 pub(crate) use self::arguments::{BOUNDS_MS, Buckets, Settings};
 pub(crate) use self::histogram::Histogram;
-pub(crate) use self::series::{ArrivalTime, INSTANCE, Owned, Series, Start, Table};
+pub(crate) use self::series::{
+    ArrivalTime, INSTANCE, LONG_KEYS_BYTES_MAX, Owned, Series, Start, Table, excess,
+};
 pub(crate) use self::totals::Totals;

@@ -17,6 +17,15 @@ pub(super) fn overflow() -> Owned {
     vec![(OVERFLOW.to_owned(), AnyValue::of(Scalar::Bool(true)))]
 }
 
+/// The limit for the [`excess`] of all keys of a component. Each key exists a second time as attributes, and again in each
+/// message.
+pub(crate) const LONG_KEYS_BYTES_MAX: usize = 8 << 20;
+
+/// Returns the bytes of a key that the limit for the number of series does not account for.
+pub(crate) fn excess(key: &[u8]) -> usize {
+    key.len().saturating_sub(1 << 10)
+}
+
 /// The key of a series: the values of its attributes, joined.
 pub(crate) type Key = Vec<u8>;
 /// The attributes of a series.
@@ -46,7 +55,11 @@ pub(crate) struct Example {
 
 /// The series of a metric.
 #[derive(Debug, Default)]
-pub(crate) struct Table(HashMap<Key, Series>);
+pub(crate) struct Table {
+    all: HashMap<Key, Series>,
+    /// The sum of [`excess`] over all keys.
+    long_bytes: usize,
+}
 
 /// The first data point of a new series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +80,15 @@ pub(crate) struct ArrivalTime {
 
 impl Table {
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.all.len()
+    }
+
+    pub(crate) fn long_bytes(&self) -> usize {
+        self.long_bytes
+    }
+
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.all.contains_key(key)
     }
 
     /// Returns the series with this key, or a new one. If there are too many, it is the one that takes
@@ -80,9 +101,9 @@ impl Table {
         instance: Option<&str>,
         attributes: impl FnOnce() -> Owned,
     ) -> (&mut Series, bool) {
-        let is_known = self.0.contains_key(key);
+        let is_known = self.all.contains_key(key);
         let (key, fits) = if is_known || has_room { (key, true) } else { (OVERFLOW.as_bytes(), false) };
-        if !self.0.contains_key(key) {
+        if !self.all.contains_key(key) {
             let mut attributes = if fits { attributes() } else { overflow() };
             if let Some(instance) = instance.filter(|_| attributes.iter().all(|(name, _)| name != INSTANCE)) {
                 attributes.push((INSTANCE.to_owned(), AnyValue::text(instance)));
@@ -96,9 +117,10 @@ impl Table {
                 is_new: true,
                 seen: now.instant,
             };
-            self.0.insert(key.to_vec(), series);
+            self.all.insert(key.to_vec(), series);
+            self.long_bytes += excess(key);
         }
-        let series = self.0.get_mut(key).expect("it was inserted if it was not there");
+        let series = self.all.get_mut(key).expect("it was inserted if it was not there");
         series.seen = now.instant;
         (series, fits)
     }
@@ -111,8 +133,8 @@ impl Table {
         since: impl Fn(&Key, u64) -> u64,
         value: impl Fn(&Series) -> Option<NewValue>,
     ) -> Vec<NewPoint<'_>> {
-        let mut points = Vec::with_capacity(self.0.len());
-        for (key, series) in &self.0 {
+        let mut points = Vec::with_capacity(self.all.len());
+        for (key, series) in &self.all {
             let Some(value) = value(series) else { continue };
             let attributes = series.attributes.iter().map(|(name, value)| (name.as_str(), value.clone()));
             let attributes: Vec<_> = attributes.collect();
@@ -148,12 +170,12 @@ impl Table {
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.0.keys()
+        self.all.keys()
     }
 
     /// Handles that all series were sent.
     pub(crate) fn sent(&mut self) {
-        for series in self.0.values_mut() {
+        for series in self.all.values_mut() {
             series.is_new = false;
             series.examples.clear();
         }
@@ -161,7 +183,8 @@ impl Table {
 
     /// Forgets the series without a span for the given time; zero means that none is.
     pub(crate) fn forget(&mut self, age_max: Duration, now: Instant) {
-        self.0.retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
+        self.all.retain(|_, series| age_max.is_zero() || now.duration_since(series.seen) < age_max);
+        self.long_bytes = self.all.keys().map(|key| excess(key)).sum();
     }
 }
 

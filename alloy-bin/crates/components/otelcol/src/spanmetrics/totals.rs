@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use super::arguments::{Buckets, Settings};
 use super::dimensions::{Dimensions, SERVICE_NAME, SPAN_KIND, SPAN_NAME, STATUS_CODE};
 use super::histogram::Histogram;
-use super::series::{ArrivalTime, Example, INSTANCE, Key, OVERFLOW, Owned, Series, Start, Table, overflow};
+use super::series::{
+    ArrivalTime, Example, INSTANCE, Key, LONG_KEYS_BYTES_MAX, OVERFLOW, Owned, Series, Start, Table, excess,
+    overflow,
+};
 use crate::matching::span_kind_name;
 use crate::sampling::TraceState;
 use crate::summaries::Instance;
@@ -19,6 +22,8 @@ use alloy_otlp_core::{
 /// The largest number of series of all resources. Each has about a KiB. Spans of further resources are counted
 /// together.
 const SERIES_MAX: usize = if cfg!(test) { 1000 } else { 500_000 };
+/// The size of a resource's attributes that the limit for the number of series accounts for.
+const RESOURCE_BYTES: usize = 16 << 10;
 const STATUS_CODES: [&str; 3] = ["STATUS_CODE_UNSET", "STATUS_CODE_OK", "STATUS_CODE_ERROR"];
 
 /// The totals of all resources.
@@ -29,6 +34,8 @@ pub(crate) struct Totals {
     start: Start,
     resources: HashMap<String, Resource>,
     series: usize,
+    /// The bytes that count for [`LONG_KEYS_BYTES_MAX`].
+    long_bytes: usize,
     /// With deltas, the time at which a series was last sent.
     times: HashMap<Key, u64>,
 }
@@ -54,7 +61,15 @@ impl Totals {
             && !settings.excluded.iter().any(|name| name == INSTANCE);
         let start = if instance.is_member && !settings.is_delta { Start::Zero } else { Start::Value };
         let instance = has_instance.then_some(instance.id);
-        Totals { settings, instance, start, resources: HashMap::new(), series: 0, times: HashMap::new() }
+        Totals {
+            settings,
+            instance,
+            start,
+            resources: HashMap::new(),
+            series: 0,
+            long_bytes: 0,
+            times: HashMap::new(),
+        }
     }
 
     /// Prepares the last message: new series get their totals right after their zeros.
@@ -80,10 +95,11 @@ impl Totals {
     }
 
     fn add_span(&mut self, item: &OtlpItem<'_, '_>, service: &str, now: ArrivalTime) {
-        let Totals { settings, instance, resources, series, .. } = self;
+        let Totals { settings, instance, resources, series, long_bytes, .. } = self;
         let mut key = resource_key(item.resource, &settings.resource_key);
         // Each resource has a series at least, so this limits their number, too.
-        let has_room = *series < SERIES_MAX || resources.contains_key(&key);
+        let has_room = resources.contains_key(&key)
+            || *series < SERIES_MAX && admit(long_bytes, excess_of_resource(item.resource.iter()));
         if !has_room {
             OVERFLOW.clone_into(&mut key);
         }
@@ -109,8 +125,11 @@ impl Totals {
             |table: &mut Table, more: &Dimensions, around: &Attributes<'_>, has_duration: bool| {
                 let before = table.len();
                 let limit = if settings.series_max == 0 { usize::MAX } else { settings.series_max };
-                let has_room = before < limit && *series < SERIES_MAX;
                 let key = span.key(more, around);
+                let excess = excess(&key);
+                let has_room = before < limit
+                    && *series < SERIES_MAX
+                    && (excess == 0 || table.has(&key) || admit(long_bytes, excess));
                 let (found, fits) =
                     table.series(&key, has_room, now, instance.as_deref(), || span.attributes(more, around));
                 found.show(example.as_ref().filter(|_| fits), settings.exemplars_max);
@@ -207,15 +226,32 @@ impl Totals {
             let first = *first;
             resources.retain(|_, resource| resource.seen >= first);
         }
-        self.series = 0;
+        (self.series, self.long_bytes) = (0, 0);
         for resource in resources.values_mut() {
+            self.long_bytes +=
+                excess_of_resource(resource.attributes.iter().map(|(name, value)| (name.as_str(), value)));
             for table in [&mut resource.calls, &mut resource.durations, &mut resource.events] {
                 table.sent();
                 table.forget(settings.series_age_max, now);
                 self.series += table.len();
+                self.long_bytes += table.long_bytes();
             }
         }
     }
+}
+
+/// Adds the excess of a long key to `long_bytes`. Returns false if there is no room for it.
+fn admit(long_bytes: &mut usize, excess: usize) -> bool {
+    let fits = excess == 0 || *long_bytes + excess <= LONG_KEYS_BYTES_MAX;
+    *long_bytes += if fits { excess } else { 0 };
+    fits
+}
+
+/// Returns the bytes by which the attributes of a resource exceed [`RESOURCE_BYTES`].
+fn excess_of_resource<'a, 'b: 'a>(attributes: impl Iterator<Item = (&'a str, &'a AnyValue<'b>)>) -> usize {
+    let bytes = attributes
+        .map(|(name, value)| size_of::<(String, AnyValue<'_>)>() + name.len() + value.to_text().len());
+    bytes.sum::<usize>().saturating_sub(RESOURCE_BYTES)
 }
 
 /// Returns the values of the attributes that identify a resource: those with the given names, or all.

@@ -13,40 +13,25 @@ use super::arguments::{Arguments, MESSAGES};
 use alloy_component::Fanout;
 use alloy_formats::telemetry::{SampleBatch, metrics};
 use alloy_formats::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
-use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route};
+use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
+use alloy_system::memory::Reservation;
 
 /// The maximum size of a body, before and after decompression. Prometheus sends requests of less
 /// than 1 MiB unless `max_samples_per_send` is raised.
 const BODY_BYTES_MAX: usize = 64 << 20;
-/// The maximum size of the samples of a request in memory.
-const DECODED_BYTES_MAX: usize = 256 << 20;
-/// The memory that is reserved to decode a request, as a multiple of its size. Version 2.0 has each
-/// text once, however many series have it.
-const DECODED_RATIO_MAX: usize = 64;
-/// The smallest reservation.
-const DECODED_BYTES_MIN: usize = 1 << 20;
+/// The forms in which the samples of a request are in memory: decoded, relabeled, and encoded.
+const COPIES: usize = 3;
 
 metrics! {
     /// The API of Prometheus remote write.
     #[derive(Default)]
     pub struct RemoteWriteApi {
-        decoding: DecodingRoom,
         /// Samples that the receivers have accepted.
         samples: AtomicU64 = counter("prometheus_forwarded_samples_total"),
         /// Bytes of bodies as they came.
         bytes: AtomicU64 = counter("alloy_receive_http_received_bytes_total"),
         /// Exemplars that came without a sample of their series, or with too long labels.
         lost_exemplars: AtomicU64 = counter("alloy_receive_http_lost_exemplars_total"),
-    }
-}
-
-/// The memory for decoded bodies. To avoid a deadlock, a request takes it after the memory for its
-/// received body.
-struct DecodingRoom(Room);
-
-impl Default for DecodingRoom {
-    fn default() -> Self {
-        DecodingRoom(Room::new(2 * DECODED_BYTES_MAX))
     }
 }
 
@@ -77,21 +62,15 @@ impl PushApi for RemoteWriteApi {
 async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Response, Refusal> {
     let (head, body) = request.into_parts();
     let version = version(&head.headers, &push.settings().accepted)?;
-    let (body, reservation) = push.limits().receive(&head.headers, body).await?;
-    let api = push.api();
-    api.bytes.fetch_add(body.len() as u64, Relaxed);
-    let forwarding = async {
-        let length = push.limits().snappy_len(&body)?;
-        let reserved = length.saturating_mul(DECODED_RATIO_MAX).clamp(DECODED_BYTES_MIN, DECODED_BYTES_MAX);
-        let _decoding = api.decoding.0.take(reserved).await;
-        let written = push.decode(move |push| read(push, &body, version, reserved)).await?;
-        drop(reservation);
+    let (push, api) = (&*push, push.api());
+    let forward = |written: Written, bytes: usize| async move {
+        api.bytes.fetch_add(bytes as u64, Relaxed);
         let batches = written.batches.iter().map(|batch| (batch.lane(), batch.len(), batch)).collect();
         push.forward(&push.settings().next, batches, &api.samples).await?;
         api.lost_exemplars.fetch_add(written.lost_exemplars, Relaxed);
         Ok(answer(&written, version))
     };
-    push.limits().in_time(forwarding).await
+    push.take(body, |body, memory| read(push, &body, version, memory), forward).await
 }
 
 fn answer(written: &Written, version: RemoteWriteVersion) -> Response {
@@ -140,12 +119,13 @@ fn read(
     push: &Push<RemoteWriteApi>,
     body: &[u8],
     version: RemoteWriteVersion,
-    bytes_max: usize,
+    memory: &mut Reservation,
 ) -> Result<Written, Refusal> {
-    let plain = push.limits().unpack_snappy(body)?;
-    let written = read_remote_write(&plain, version, push.settings().with_metadata, push.lanes(), bytes_max);
-    written.map_err(|error| match error {
-        RemoteWriteError::TooLarge(_) => Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
-        _ => Refusal::malformed(error.to_string()),
-    })
+    let plain = push.limits().unpack_snappy(body, memory)?;
+    // With one sample for each series, the batches count twice the size of a request of version 1.0.
+    let written = memory.add_enough(3 * plain.len() * COPIES, |bytes| {
+        Some(read_remote_write(&plain, version, push.settings().with_metadata, push.lanes(), bytes / COPIES))
+            .filter(|written| !matches!(written, Err(RemoteWriteError::TooLarge(_))))
+    })?;
+    written.map_err(|error| Refusal::malformed(error.to_string()))
 }

@@ -14,14 +14,19 @@ use super::push::{self, Series};
 use super::{Arguments, ingest};
 use crate::request::{INGEST, PROTOBUF, PUSH};
 use alloy_component::Fanout;
-use alloy_formats::Compression;
 use alloy_formats::telemetry::{Labels, Profile, ProfileBatch, ProfileContent, metrics};
+use alloy_formats::{Compression, json_elements, protobuf_elements};
 use alloy_scraping::now_ms;
-use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, Room, push_route};
+use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
+use alloy_system::memory::Reservation;
 
 /// The maximum size of a body, before and after decompression. Pyroscope takes profiles of 4 MiB
 /// unless its limits are raised.
 const BODY_BYTES_MAX: usize = 64 << 20;
+/// The memory of a series, a label or a profile beside its bytes.
+const ELEMENT_BYTES: usize = 384;
+/// The copies of a profile and its labels: a record for the log, and its place in the log's buffer.
+const COPIES: usize = 2;
 const JSON: &str = "application/json";
 
 metrics! {
@@ -41,8 +46,7 @@ impl PushApi for PyroscopeApi {
 
     fn configure(arguments: Arguments, _id: &str) -> PushConfig<Self::Settings> {
         let Arguments { forward_to, listen, protection, read, write } = arguments;
-        // A body exists twice while it is decompressed.
-        let limits = RequestLimits::new(BODY_BYTES_MAX, read, write).with_room(Room::new(4 * BODY_BYTES_MAX));
+        let limits = RequestLimits::new(BODY_BYTES_MAX, read, write);
         PushConfig::new(listen, protection, limits, Fanout::new(forward_to))
     }
 
@@ -55,39 +59,49 @@ impl PushApi for PyroscopeApi {
 async fn take(
     push: Arc<Push<PyroscopeApi>>,
     request: Request,
-    read: impl FnOnce(Bytes) -> Result<Vec<Profile>, String> + Send,
+    read: impl Fn(Bytes, &mut Reservation) -> Result<Vec<Profile>, Refusal> + Send + Sync,
 ) -> Result<(), Refusal> {
     let (head, body) = request.into_parts();
-    let (body, _reservation) = push.limits().receive(&head.headers, body).await?;
-    let body = match compression(&head.headers)? {
-        Compression::None => body,
-        compression => push.decode(move |push| push.limits().unpack(body, compression)).await?,
+    let (push, compression) = (&*push, compression(&head.headers)?);
+    let decode = |body, memory: &mut Reservation| {
+        let profiles = read(push.limits().unpack(body, compression, memory)?, memory)?;
+        // Each profile is sent with all labels of its series.
+        let bytes = profiles.iter().map(|profile| profile.bytes() + profile.labels.as_ref().packed().len());
+        memory.add(bytes.fold(0, usize::saturating_add).saturating_mul(COPIES))?;
+        Ok(ProfileBatch { profiles })
     };
-    let batch = ProfileBatch { profiles: read(body).map_err(Refusal::malformed)? };
-    if batch.profiles.is_empty() {
-        return Ok(());
-    }
-    let forwarding = async { push.settings().hand_on(&batch).await.map_err(|error| push.refused(&error)) };
-    push.limits().in_time(forwarding).await?;
-    push.accepted();
-    push.api().profiles.fetch_add(batch.profiles.len() as u64, Relaxed);
-    Ok(())
+    let forward = |batch: ProfileBatch, _| async move {
+        if !batch.profiles.is_empty() {
+            push.settings().hand_on(&batch).await.map_err(|error| push.refused(&error))?;
+            push.accepted();
+            push.api().profiles.fetch_add(batch.profiles.len() as u64, Relaxed);
+        }
+        Ok(())
+    };
+    push.take(body, decode, forward).await
 }
 
 async fn answer_push(push: Arc<Push<PyroscopeApi>>, request: Request) -> Response {
     let content_type = text(request.headers(), header::CONTENT_TYPE);
     let content_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let form: fn(&Bytes) -> Result<Vec<Series>, String> = match content_type.as_str() {
-        PROTOBUF => push::from_protobuf,
-        JSON => |body| push::from_json(body),
+    let is_json = match content_type.as_str() {
+        PROTOBUF => false,
+        JSON => true,
         _ => {
             let reason = format!("Content-Type {content_type:?} is not supported; use {PROTOBUF} or {JSON}");
             return refused(&Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
         }
     };
-    match take(push, request, |body| Ok(profiles(form(&body)?))).await {
+    let read = |body: Bytes, memory: &mut Reservation| {
+        let elements = if is_json { json_elements(&body) } else { protobuf_elements(&body, 2) };
+        // JSON and labels are copied.
+        memory.add(elements * ELEMENT_BYTES + body.len())?;
+        let series = if is_json { push::from_json(&body) } else { push::from_protobuf(&body) };
+        Ok(profiles(series.map_err(Refusal::malformed)?))
+    };
+    match take(push, request, read).await {
         // An empty `PushResponse`.
-        Ok(()) if content_type == JSON => ([(header::CONTENT_TYPE, JSON)], "{}").into_response(),
+        Ok(()) if is_json => ([(header::CONTENT_TYPE, JSON)], "{}").into_response(),
         Ok(()) => [(header::CONTENT_TYPE, PROTOBUF)].into_response(),
         Err(refusal) => refused(&refusal),
     }
@@ -96,9 +110,10 @@ async fn answer_push(push: Arc<Push<PyroscopeApi>>, request: Request) -> Respons
 async fn answer_ingest(push: Arc<Push<PyroscopeApi>>, request: Request) -> Result<(), Refusal> {
     let query = request.uri().query().unwrap_or_default().to_owned();
     let content_type = text(request.headers(), header::CONTENT_TYPE);
-    let read = |body| {
-        let (labels, query) = ingest::read(&query)?;
-        let content = ProfileContent::Ingest { query: query.into(), content_type: content_type.into(), body };
+    let read = |body, _: &mut Reservation| {
+        let (labels, query) = ingest::read(&query).map_err(Refusal::malformed)?;
+        let content =
+            ProfileContent::Ingest { query: query.into(), content_type: content_type.as_str().into(), body };
         Ok(vec![Profile { labels: with_service_name(labels), taken_ms: now_ms(), content }])
     };
     take(push, request, read).await

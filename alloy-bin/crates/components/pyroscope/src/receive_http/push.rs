@@ -11,7 +11,7 @@ use alloy_formats::wire::{Fault, Field, Fields};
 
 /// The labels and the profiles of a series.
 #[derive(Debug, PartialEq, Default)]
-pub(super) struct Series {
+pub(crate) struct Series {
     pub(super) labels: Vec<(String, String)>,
     /// The ID and the data of each profile.
     pub(super) samples: Vec<(String, Bytes)>,
@@ -27,7 +27,7 @@ impl Series {
 }
 
 /// Reads a `push.v1.PushRequest`. The profiles are slices of the body.
-pub(super) fn from_protobuf(body: &Bytes) -> Result<Vec<Series>, String> {
+pub(crate) fn from_protobuf(body: &Bytes) -> Result<Vec<Series>, String> {
     let read = || {
         let mut all = Vec::new();
         for field in Fields::of(body) {
@@ -108,7 +108,7 @@ struct JsonSample {
 }
 
 /// Reads a request in JSON, in which the profiles are base64.
-pub(super) fn from_json(body: &[u8]) -> Result<Vec<Series>, String> {
+pub(crate) fn from_json(body: &[u8]) -> Result<Vec<Series>, String> {
     let request: JsonRequest = serde_json::from_slice(body)
         .map_err(|error| format!("the body is no PushRequest in JSON: {error}"))?;
     let sample = |sample: JsonSample| {

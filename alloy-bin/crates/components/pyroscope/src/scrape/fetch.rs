@@ -1,12 +1,14 @@
 //! One request for a profile, and the check whether the answer is one.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use bytes::Bytes;
 use http::Request;
 
 use super::job::Job;
 use alloy_formats::wire::Fields;
-use alloy_http::{HttpClient, read};
+use alloy_http::HttpClient;
+use alloy_server::{BodyError, read_body};
+use alloy_system::memory::Reservation;
 
 /// The maximum size of a profile as it is sent. Profiles of large programs have some megabytes.
 const BYTES_MAX: usize = 64 << 20;
@@ -14,13 +16,19 @@ const BYTES_MAX: usize = 64 << 20;
 const SHOWN: usize = 200;
 
 /// Fetches a profile. The error is human-readable.
-pub(super) async fn fetch(client: &HttpClient, job: &Job) -> anyhow::Result<Bytes> {
+pub(super) async fn fetch(client: &HttpClient, job: &Job, memory: &mut Reservation) -> anyhow::Result<Bytes> {
     let fetching = async {
         let mut request = Request::new(Bytes::new());
         *request.uri_mut() = job.url.clone();
         let response = client.send(request).await.context("cannot ask the target")?;
         let status = response.status();
-        let body = read(response, BYTES_MAX).await?;
+        let body = read_body(response.into_body(), BYTES_MAX, memory).await.map_err(|error| match error {
+            BodyError::TooLarge(_) => anyhow!("the answer is larger than {BYTES_MAX} bytes"),
+            BodyError::Broken(reason) => anyhow!("the answer was broken off: {reason}"),
+            other => anyhow!("{other}"),
+        })?;
+        // The profile is copied into a record of the log.
+        memory.resize_soon(3 * body.len()).await?;
         ensure!(status.is_success(), "the target answered with status {status}: {}", shown(&body));
         check(&body)?;
         Ok(body)

@@ -6,21 +6,23 @@
 //! texts that only they use.
 
 use std::collections::{HashMap, HashSet};
-use std::io::{Read, Write};
+use std::io::Write;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use flate2::Compression;
-use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use prost::Message as _;
 use twox_hash::XxHash3_128;
 
 use super::fetch::is_gzip;
 use super::pprof::{Label, Profile, Sample};
+use alloy_formats::protobuf_elements;
+use alloy_server::{BodyError, unpack_body};
+use alloy_system::memory::Reservation;
 
 /// The maximum size of a profile after decompression.
-const PLAIN_BYTES_MAX: u64 = 256 << 20;
+const PLAIN_BYTES_MAX: usize = 256 << 20;
 
 /// Remembers the counted values of the last profile.
 pub(super) struct Increase {
@@ -42,8 +44,12 @@ impl Increase {
 
     /// Returns the increase since the last profile, compressed with gzip. `None`: this is the first
     /// profile, or nothing was added.
-    pub(super) fn since_last(&mut self, profile: &Bytes) -> anyhow::Result<Option<Bytes>> {
-        let mut profile = Profile::decode(plain(profile)?).context("damaged protobuf")?;
+    pub(super) fn since_last(
+        &mut self,
+        profile: &Bytes,
+        memory: &mut Reservation,
+    ) -> anyhow::Result<Option<Bytes>> {
+        let mut profile = Profile::decode(plain(profile, memory)?).context("damaged protobuf")?;
         let counted = self.counted_indexes(&profile);
         let mut stacks = take_stacks(&mut profile)?;
         let mut now = Last { values: HashMap::with_capacity(stacks.len()), time_ns: profile.time_nanos };
@@ -91,17 +97,22 @@ impl Last {
     }
 }
 
-fn plain(profile: &Bytes) -> anyhow::Result<Bytes> {
-    if !is_gzip(profile) {
-        return Ok(profile.clone());
-    }
-    let mut plain = Vec::new();
-    MultiGzDecoder::new(&profile[..])
-        .take(PLAIN_BYTES_MAX + 1)
-        .read_to_end(&mut plain)
-        .context("damaged gzip")?;
-    ensure!(plain.len() as u64 <= PLAIN_BYTES_MAX, "the profile has more than {PLAIN_BYTES_MAX} bytes");
-    Ok(plain.into())
+/// Decompresses a profile, and reserves the memory of its decoded form.
+fn plain(profile: &Bytes, memory: &mut Reservation) -> anyhow::Result<Bytes> {
+    /// The memory of a sample, a location or a label beside its numbers.
+    const ELEMENT_BYTES: usize = 128;
+    /// A number of one byte becomes eight, and the result is encoded again.
+    const RATIO: usize = 10;
+    let compression =
+        if is_gzip(profile) { alloy_formats::Compression::Gzip } else { alloy_formats::Compression::None };
+    let plain = match unpack_body(profile.clone(), compression, PLAIN_BYTES_MAX, memory) {
+        Ok(plain) => plain,
+        Err(BodyError::TooLarge(_)) => bail!("the profile has more than {PLAIN_BYTES_MAX} bytes"),
+        Err(BodyError::Malformed(reason)) => bail!("damaged gzip: {reason}"),
+        Err(other) => bail!("{other}"),
+    };
+    memory.add(plain.len() * RATIO + protobuf_elements(&plain, 2) * ELEMENT_BYTES)?;
+    Ok(plain)
 }
 
 /// Takes the samples out of a profile, and adds up those with the same stack and labels. Each has an identity, which

@@ -251,6 +251,10 @@ fn leads_up(link: &Path) -> bool {
 
 /// Expands a pattern with braces to all patterns without braces. Braces may contain `/` and other braces.
 fn expand(pattern: &str) -> Result<Vec<String>, PatternError> {
+    // Each pair of braces takes a pass over the pattern, also if it has only one choice.
+    if special(pattern).filter(|(_, byte)| *byte == b'{').count() > ALTERNATIVES_MAX {
+        return Err(PatternError::TooMany(pattern.to_owned()));
+    }
     let mut done = Vec::new();
     let mut open = vec![pattern.to_owned()];
     while let Some(pattern) = open.pop() {

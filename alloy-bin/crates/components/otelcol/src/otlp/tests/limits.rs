@@ -73,11 +73,13 @@ async fn what_is_under_way_when_it_stops_is_answered_and_nobody_comes_in_then() 
         let receiver = receiver.clone();
         async move { post(&receiver, &[PROTOBUF], LOGS_PROTOBUF).await.head.status() }
     });
+    let batch = alloy_otlp_core::check_otlp(Signal::Logs, LOGS_PROTOBUF.into()).expect("valid");
+    let both = 2 * (2 * batch.body.len() + alloy_otlp_core::expanded_otlp_bytes(&batch));
     until_async("both are under way", [], || {
         Arc::strong_count(&receiver.script) > 2 && {
             let mut page = alloy_formats::telemetry::Page::default();
             receiver.ingest.collect(&mut page);
-            page.render().contains("alloy_otelcol_receiver_request_bytes 2048")
+            page.render().contains(&format!("alloy_otelcol_receiver_request_bytes {both}\n"))
         }
     })
     .await;

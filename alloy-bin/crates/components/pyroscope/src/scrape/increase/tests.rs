@@ -4,6 +4,10 @@ use alloy_formats::{delimited, put_bytes, put_varint};
 
 use super::*;
 
+fn memory() -> Reservation {
+    alloy_system::memory::Budget::shared().reservation()
+}
+
 const COUNTED: &[&str] = &["alloc_objects", "alloc_space"];
 const TYPES: [&str; 3] = ["alloc_objects", "alloc_space", "inuse_space"];
 
@@ -65,7 +69,7 @@ type Read = (Vec<String>, Vec<i64>);
 
 /// Reads a profile back: the stacks, the duration, and the number of functions.
 fn read(profile: &Bytes) -> (Vec<Read>, u64, usize) {
-    let profile = Profile::decode(plain(profile).expect("it is sound")).expect("it is sound");
+    let profile = Profile::decode(plain(profile, &mut memory()).expect("it is sound")).expect("it is sound");
     let mut stacks = Vec::new();
     for sample in &profile.sample {
         let mut names = Vec::new();
@@ -92,7 +96,8 @@ fn read(profile: &Bytes) -> (Vec<Read>, u64, usize) {
 fn only_the_increase_of_counted_values_is_left() {
     let mut increase = Increase::new(COUNTED);
     let mut next = |samples: Samples, first, time_ns| {
-        let increased = increase.since_last(&profile(samples, first, time_ns)).expect("it is sound");
+        let increased =
+            increase.since_last(&profile(samples, first, time_ns), &mut memory()).expect("it is sound");
         increased.map(|profile| read(&profile))
     };
     let stack = |names: &[&str], values: [i64; 3]| {
@@ -113,7 +118,7 @@ fn a_program_that_was_restarted_counts_from_zero() {
     let mut increase = Increase::new(COUNTED);
     let mut next = |values| {
         let profile = profile(&[(&["a"], values)], 1, 1);
-        let increased = increase.since_last(&profile).expect("it is sound");
+        let increased = increase.since_last(&profile, &mut memory()).expect("it is sound");
         increased.map(|profile| read(&profile).0[0].1.clone())
     };
     assert_eq!(next([9, 90, 0]), None);
@@ -126,8 +131,16 @@ fn a_program_that_was_restarted_counts_from_zero() {
 fn samples_of_one_stack_are_added_up() {
     let mut increase = Increase::new(COUNTED);
     let twice: Samples = &[(&["a"], [1, 10, 1]), (&["a"], [2, 20, 2])];
-    assert!(increase.since_last(&profile(&[(&["a"], [1, 1, 1])], 1, 1)).expect("it is sound").is_none());
-    let increased = increase.since_last(&profile(twice, 1, 1)).expect("it is sound").expect("it has grown");
+    assert!(
+        increase
+            .since_last(&profile(&[(&["a"], [1, 1, 1])], 1, 1), &mut memory())
+            .expect("it is sound")
+            .is_none()
+    );
+    let increased = increase
+        .since_last(&profile(twice, 1, 1), &mut memory())
+        .expect("it is sound")
+        .expect("it has grown");
     assert_eq!(read(&increased).0, [(vec!["a".to_owned()], vec![2, 29, 3])]);
 }
 
@@ -137,8 +150,8 @@ fn damaged_profiles_are_errors() {
     let mut increase = Increase::new(COUNTED);
     for end in 1..whole.len() {
         // A cut between two fields may leave a sound profile.
-        let _ = increase.since_last(&whole.slice(..end));
+        let _ = increase.since_last(&whole.slice(..end), &mut memory());
     }
-    assert!(increase.since_last(&whole.slice(..whole.len() - 1)).is_err());
-    assert!(increase.since_last(&Bytes::from_static(b"\x1f\x8bno gzip")).is_err());
+    assert!(increase.since_last(&whole.slice(..whole.len() - 1), &mut memory()).is_err());
+    assert!(increase.since_last(&Bytes::from_static(b"\x1f\x8bno gzip"), &mut memory()).is_err());
 }
