@@ -1,16 +1,20 @@
 //! `loki.secretfilter`: replaces secrets in log lines.
 
+mod gitleaks;
 mod rules;
+mod values;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use anyhow::Context as _;
 use async_trait::async_trait;
 use regex::Regex;
 use sha1::{Digest, Sha1};
 use tokio_util::sync::CancellationToken;
 
+use self::rules::Rules;
 use alloy_component::{
     Component, ConsumeError, Consumer, Context, Current, ExportType, Fanout, Flow, LogsReceiver, Unfinished,
     export,
@@ -19,6 +23,9 @@ use alloy_config::{Body, Decode, Value, ignore_with_warning};
 use alloy_formats::hex;
 use alloy_formats::telemetry::{Collect, LogBatch, LogEntry, LogStream, Page, metrics, write_metrics};
 use alloy_go_compat::regex::go_regex;
+
+/// The length from which on `partial_mask` shows a part of a secret.
+const SHOWN_FROM: usize = 6;
 
 /// The arguments of the block.
 pub struct Arguments {
@@ -36,6 +43,8 @@ struct Settings {
     /// The share of the lines that are searched.
     rate: f64,
     allowed: Vec<Regex>,
+    /// The path of a file with rules, or an empty text.
+    gitleaks_config: String,
     types: Vec<String>,
     finds_generic: bool,
 }
@@ -48,10 +57,7 @@ impl Decode for Arguments {
             &[("drop_on_timeout", LINEAR), ("label_timed_out", LINEAR), ("processing_timeout", LINEAR)],
         );
         alloy_config::always(body, "enable_entropy", true, "the rule generic-api-key always checks it");
-        alloy_config::refused(
-            body,
-            &[("gitleaks_config", "the rules are built in; stage.replace in loki.process hides other texts")],
-        );
+        let gitleaks_config: String = body.optional("gitleaks_config", String::new());
         let rate = body.optional("rate", 1.0);
         if !(0.0..=1.0).contains(&rate) {
             body.error_at("rate", "must be from 0 to 1");
@@ -66,7 +72,7 @@ impl Decode for Arguments {
             }
         }
         let types: Vec<String> = body.optional("types", Vec::new());
-        for unknown in types.iter().filter(|name| !rules::is_type(name)) {
+        for unknown in types.iter().filter(|name| gitleaks_config.is_empty() && !rules::is_type(name)) {
             body.error_at("types", format!("no rule begins with {unknown:?}"));
         }
         let settings = Settings {
@@ -77,6 +83,7 @@ impl Decode for Arguments {
             origin_label: body.optional("origin_label", String::new()),
             rate,
             allowed,
+            gitleaks_config,
             types,
             finds_generic: body.optional("include_generic", true),
         };
@@ -92,7 +99,7 @@ metrics! {
     struct Receiver {
         now: Current<ActiveSettings>,
         /// The number of replaced secrets by rule and origin.
-        redacted: Mutex<BTreeMap<(&'static str, String), u64>>,
+        redacted: Mutex<Counts>,
         /// Total number of entries that were not searched because of rate.
         bypassed: AtomicU64 = counter("loki_secretfilter_entries_bypassed_total"),
     }
@@ -100,10 +107,11 @@ metrics! {
 
 struct ActiveSettings {
     settings: Settings,
+    rules: Rules,
     next: Fanout<LogBatch>,
 }
 
-type Counts = BTreeMap<(&'static str, String), u64>;
+type Counts = BTreeMap<(Arc<str>, String), u64>;
 
 impl Settings {
     fn wants(&self, rule: &str) -> bool {
@@ -120,9 +128,9 @@ impl Settings {
     }
 
     /// Returns the line without its secrets, or `None` if it has none. `found` is called for each secret.
-    fn redact(&self, line: &str, mut found: impl FnMut(&'static str)) -> Option<String> {
+    fn redact(&self, rules: &Rules, line: &str, mut found: impl FnMut(&Arc<str>)) -> Option<String> {
         let (mut redacted, mut from) = (String::new(), 0);
-        for finding in rules::find(line, |rule| self.wants(rule)) {
+        for finding in rules.find(line) {
             let secret = &line[finding.at.clone()];
             if self.allowed.iter().any(|regex| regex.is_match(secret)) {
                 continue;
@@ -142,7 +150,9 @@ impl Settings {
             let text = self.redact_with.replace("$SECRET_NAME", rule);
             let text =
                 if text.contains("$SECRET_HASH") { text.replace("$SECRET_HASH", &hash()) } else { text };
-            return first(self.shown) + &text;
+            // The rest must stay too long to guess.
+            let length = secret.chars().count();
+            return first(if length < SHOWN_FROM { 0 } else { self.shown.min(length / 2) }) + &text;
         }
         match self.redact_percent {
             100 => "REDACTED".to_owned(),
@@ -152,6 +162,21 @@ impl Settings {
 }
 
 impl ActiveSettings {
+    fn new(Arguments { forward_to, settings }: Arguments) -> anyhow::Result<Self> {
+        let mut rules = match settings.gitleaks_config.as_str() {
+            "" => rules::built_in(),
+            path => gitleaks::read(path.as_ref()).context("gitleaks_config")?,
+        };
+        for name in &settings.types {
+            anyhow::ensure!(
+                rules.iter().any(|rule| rule.name.starts_with(name)),
+                "types: no rule begins with {name:?}"
+            );
+        }
+        rules.retain(|rule| settings.wants(&rule.name));
+        Ok(ActiveSettings { settings, rules: Rules::new(rules)?, next: Fanout::new(forward_to) })
+    }
+
     /// Returns the batch without secrets, and the number of those that were found. Streams and entries stay in
     /// their places.
     fn redact(&self, batch: &LogBatch) -> (LogBatch, Counts, u64) {
@@ -163,8 +188,9 @@ impl ActiveSettings {
                     bypassed += 1;
                     return entry.clone();
                 }
-                let count = |rule| *counts.entry((rule, origin.to_owned())).or_default() += 1;
-                match self.settings.redact(&String::from_utf8_lossy(&entry.line), count) {
+                let count =
+                    |rule: &Arc<str>| *counts.entry((rule.clone(), origin.to_owned())).or_default() += 1;
+                match self.settings.redact(&self.rules, &String::from_utf8_lossy(&entry.line), count) {
                     Some(line) => LogEntry { line: line.into(), ..entry.clone() },
                     None => entry.clone(),
                 }
@@ -182,8 +208,8 @@ impl Component for SecretFilter {
     const FLOW: Flow = Flow::Filters;
     type Arguments = Arguments;
 
-    fn build(Arguments { forward_to, settings }: Arguments, context: Context) -> anyhow::Result<Self> {
-        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
+    fn build(arguments: Arguments, context: Context) -> anyhow::Result<Self> {
+        let now = ActiveSettings::new(arguments)?;
         let receiver = Arc::new(Receiver {
             now: Current::new(now),
             redacted: Mutex::default(),
@@ -197,8 +223,8 @@ impl Component for SecretFilter {
         stop.cancelled().await;
     }
 
-    fn update(&self, Arguments { forward_to, settings }: Arguments) -> anyhow::Result<()> {
-        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
+    fn update(&self, arguments: Arguments) -> anyhow::Result<()> {
+        let now = ActiveSettings::new(arguments)?;
         self.0.now.set(now);
         Ok(())
     }
@@ -213,7 +239,7 @@ impl Component for SecretFilter {
         for ((rule, origin), count) in &*redacted {
             write_metrics! { page,
                 /// Number of secrets redacted, by rule and by the value of origin_label.
-                counter("loki_secretfilter_secrets_redacted_by_category_total", rule = *rule, origin = &**origin) =
+                counter("loki_secretfilter_secrets_redacted_by_category_total", rule = &**rule, origin = &**origin) =
                     count,
             }
         }
@@ -271,8 +297,8 @@ mod tests {
     fn redacted(arguments: Json, line: &str) -> String {
         let mut fields = arguments.as_object().unwrap().clone();
         fields.insert("forward_to".to_owned(), json!([]));
-        let arguments: Arguments = decode_foreign(&fields, &[]).unwrap();
-        arguments.settings.redact(line, |_| {}).unwrap_or_else(|| line.to_owned())
+        let now = ActiveSettings::new(decode_foreign(&fields, &[]).unwrap()).unwrap();
+        now.settings.redact(&now.rules, line, |_| {}).unwrap_or_else(|| line.to_owned())
     }
 
     #[test]
@@ -284,6 +310,7 @@ mod tests {
         check(json!({"redact_with": "<$SECRET_NAME>"}), "a <aws-access-token> b <aws-access-token>");
         check(json!({"redact_with": "<x>", "partial_mask": 2}), "a AK<x> b AK<x>");
         check(json!({"redact_with": "<x>", "allowlist": ["^AKIA2"]}), "a <x> b AKIA23456789ABCDEFGH");
+        check(json!({"redact_with": "<x>", "partial_mask": 30}), "a AKIAABCDEF<x> b AKIA234567<x>");
         check(json!({"types": ["github"]}), LINE);
         check(json!({"rate": 0.5, "types": ["aws"]}), "a AKIA... b AKIA...");
         let hash = redacted(json!({"redact_with": "$SECRET_HASH"}), "AKIAABCDEFGH23456789");
@@ -293,15 +320,16 @@ mod tests {
     #[test]
     fn secrets_are_counted_by_rule_and_origin_and_the_rate_decides_by_line() {
         let arguments = json!({"forward_to": [], "origin_label": "job", "rate": 0.5});
-        let Arguments { forward_to, settings }: Arguments =
-            decode_foreign(arguments.as_object().unwrap(), &[]).unwrap();
-        let now = ActiveSettings { settings, next: Fanout::new(forward_to) };
+        let now = ActiveSettings::new(decode_foreign(arguments.as_object().unwrap(), &[]).unwrap()).unwrap();
         let entries: Vec<LogEntry> = (0..1000).map(|time| LogEntry::new(time, LINE)).collect();
         let labels = alloy_formats::telemetry::Labels::new([("job", "shop")]);
         let batch = LogBatch { streams: vec![LogStream { labels, entries }], ..LogBatch::default() };
         let (first, counts, bypassed) = now.redact(&batch);
         assert!((400..600).contains(&bypassed), "{bypassed}");
-        assert_eq!(counts, Counts::from([(("aws-access-token", "shop".to_owned()), 2 * (1000 - bypassed))]));
+        assert_eq!(
+            counts,
+            Counts::from([(("aws-access-token".into(), "shop".to_owned()), 2 * (1000 - bypassed))])
+        );
         let lines = |batch: &LogBatch| {
             batch.streams[0].entries.iter().map(|entry| entry.line.clone()).collect::<Vec<_>>()
         };

@@ -1,12 +1,16 @@
 //! The rules that find secrets: the documented formats of tokens, with the names that Gitleaks uses for them.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
-use regex::{Regex, RegexBuilder};
+use regex::{Captures, Regex, RegexBuilder};
+
+use super::gitleaks::Allowlist;
+use super::values::{entropy, is_secret_value, is_word_start};
 
 /// The rules: the name, texts of which one is in every secret of the kind, and the expression. If the
-/// expression has a group, only the group is the secret.
+/// expression has a group, only the group is the secret. `\b` at its start stands for [`is_word_start`].
 const RULES: &[(&str, &[&str], &str)] = &[
     (
         "private-key",
@@ -73,84 +77,159 @@ const RULES: &[(&str, &[&str], &str)] = &[
     ("age-secret-key", &["AGE-SECRET-KEY-1"], r"\bAGE-SECRET-KEY-1[A-Z0-9]{58}\b"),
     ("jwt", &["eyJ"], r"\beyJ[A-Za-z0-9_-]{14,}\.eyJ[A-Za-z0-9_-]{14,}\.[A-Za-z0-9_-]{10,}={0,2}"),
     (
+        "curl-auth-user",
+        &["curl"],
+        r#"\bcurl\s(?:[^\n]{0,400}?\s)?(?:-u|--user)[= ]\s?\\?["']?[^\s:"']*:([^\s"'\\$*<{][^\s"'\\]{2,})"#,
+    ),
+    (
+        "authorization-header",
+        &["bearer", "basic", "token"],
+        r#"(?i)authorization\\?["']?\s?[:=]\s?\[?\\?["']?(?:bearer|basic|token) ([A-Za-z0-9_.~+/-]{8,}={0,3})"#,
+    ),
+    ("url-password", &["://"], r#"://[^\s:/@"']*:([^\s/@"'$*<{(][^\s/"']*)@[A-Za-z0-9\[]"#),
+    (
         GENERIC,
-        &["key", "secret", "token", "passw", "pwd", "credential", "auth"],
-        r#"(?i)(?:api|access|auth|client|private|secret|service)?[_. -]?(?:key|secret|token|passwd|password|pwd|credentials?|auth)["']?\s{0,3}(?::=|=>|=|:)\s{0,3}["'`]?([A-Za-z0-9_./+=-]{10,150})"#,
+        &["key", "secret", "token", "passw", "passphrase", "pwd", "cred", "auth"],
+        concat!(
+            r#"(?i-u:((?:api[_.-]?|access[_.-]?|private[_.-]?|public[_.-]?)?"#,
+            r#"(?:key|secret|token|passw|passphrase|pwd|cred|auth)[\w.-]{0,30}))"#,
+            r#"(?:\\?["']|%22)?[ \t]{0,40}(?::=|=>|=|:|%3[AD])[ \t]{0,40}(?:\\?["'`]|%22)?"#,
+            r#"([[:graph:]&&[^"'`,;&\\<>(){}\[\]]]{8,})"#,
+        ),
+    ),
+    (
+        GENERIC,
+        &["--"],
+        r#"(--(?:[a-z]+-)*(?:password|secret|token|api-key)) \\?["']?([[:graph:]&&[^"'`\\<>(){}\[\]]]{8,})"#,
     ),
 ];
 
-/// The rule for values whose name says that they are secret.
+/// The rule for values whose name says that they are secret. Its groups are the name and the value.
 pub(super) const GENERIC: &str = "generic-api-key";
-/// The lowest entropy of such a value, in bits per character. Words and numbers have less.
-const ENTROPY_MIN: f64 = 3.5;
 
 /// A rule with its compiled expression.
-struct Rule {
-    name: &'static str,
-    keywords: &'static [&'static str],
-    regex: Regex,
+#[derive(Clone)]
+pub(super) struct Rule {
+    pub(super) name: Arc<str>,
+    /// Texts in lower case, of which the line must have one. Without any, each line is searched.
+    pub(super) keywords: Vec<String>,
+    pub(super) regex: Regex,
+    pub(super) secret: Secret,
+    /// The entropy that a secret must exceed, in bits per character.
+    pub(super) entropy: Option<f64>,
+    pub(super) allowlists: Vec<Arc<Allowlist>>,
 }
 
-static COMPILED: LazyLock<(Regex, Vec<Rule>)> = LazyLock::new(|| {
-    // The formats consist of ASCII characters, and without Unicode the expressions are faster.
-    let compile = |text: &str| {
-        let text = text.replace(r"\b", r"(?-u:\b)");
-        RegexBuilder::new(&text).size_limit(64 << 20).build().expect("a test compiles all rules")
-    };
-    let rules = RULES.iter().map(|(name, keywords, text)| Rule { name, keywords, regex: compile(text) });
-    let keywords: Vec<String> =
-        RULES.iter().flat_map(|(_, keywords, _)| *keywords).map(|keyword| regex::escape(keyword)).collect();
-    (compile(&format!("(?i:{})", keywords.join("|"))), rules.collect())
-});
+/// The part of a match that is the secret.
+#[derive(Clone, Copy)]
+pub(super) enum Secret {
+    /// The first group that is not empty, or the whole match.
+    First,
+    /// The same, if a word begins there.
+    Word,
+    Group(usize),
+    /// The second group, if it looks like a secret with the name in the first one.
+    Named,
+}
+
+/// The rules of a filter. Earlier ones have priority.
+pub(super) struct Rules {
+    all: Vec<Rule>,
+    /// Matches the lines that some rule searches. Most lines need no more than this search.
+    any: Regex,
+}
 
 /// A secret in a line.
 #[derive(Debug, PartialEq)]
-pub(super) struct Finding {
-    pub(super) rule: &'static str,
+pub(super) struct Finding<'r> {
+    pub(super) rule: &'r Arc<str>,
     pub(super) at: Range<usize>,
 }
 
-/// Returns true if there are rules whose names begin with this text.
+/// Returns the rules that are built in.
+pub(super) fn built_in() -> Vec<Rule> {
+    static COMPILED: LazyLock<Vec<Rule>> = LazyLock::new(|| RULES.iter().map(compile).collect());
+    COMPILED.clone()
+}
+
+fn compile((name, keywords, text): &(&str, &[&str], &str)) -> Rule {
+    let (secret, text) = match text.strip_prefix(r"\b") {
+        Some(rest) => (Secret::Word, rest),
+        None if *name == GENERIC => (Secret::Named, *text),
+        None => (Secret::First, *text),
+    };
+    // The formats consist of ASCII characters, and without Unicode the expressions are faster.
+    let regex = RegexBuilder::new(&text.replace(r"\b", r"(?-u:\b)")).size_limit(64 << 20).build();
+    Rule {
+        name: (*name).into(),
+        keywords: keywords.iter().map(|keyword| keyword.to_ascii_lowercase()).collect(),
+        regex: regex.expect("a test compiles all rules"),
+        secret,
+        entropy: None,
+        allowlists: Vec::new(),
+    }
+}
+
+/// Returns true if there are built-in rules whose names begin with this text.
 pub(super) fn is_type(name: &str) -> bool {
     RULES.iter().any(|(rule, ..)| rule.starts_with(name))
 }
 
-/// Returns the secrets in a line, in their order. They do not overlap. `is_wanted` chooses among the rules.
-pub(super) fn find(line: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Finding> {
-    let (any, rules) = &*COMPILED;
-    // Most lines have no keyword, and need no more than this search.
-    if !any.is_match(line) {
-        return Vec::new();
+impl Rules {
+    pub(super) fn new(all: Vec<Rule>) -> Result<Self, regex::Error> {
+        let keywords: Vec<String> =
+            all.iter().flat_map(|rule| &rule.keywords).map(|word| regex::escape(word)).collect();
+        let searches_all = all.iter().any(|rule| rule.keywords.is_empty());
+        let any = if searches_all { String::new() } else { format!("(?i:{})", keywords.join("|")) };
+        Ok(Rules { all, any: RegexBuilder::new(&any).size_limit(64 << 20).build()? })
     }
-    let mut found: Vec<Finding> = Vec::new();
-    let lower = line.to_ascii_lowercase();
-    for rule in rules.iter().filter(|rule| is_wanted(rule.name)) {
-        let is_generic = rule.name == GENERIC;
-        let text = if is_generic { &lower } else { line };
-        if !rule.keywords.iter().any(|keyword| text.contains(keyword)) {
-            continue;
+
+    /// Returns the secrets in a line, in their order. They do not overlap.
+    pub(super) fn find(&self, line: &str) -> Vec<Finding<'_>> {
+        if !self.any.is_match(line) {
+            return Vec::new();
         }
-        for captures in rule.regex.captures_iter(line) {
-            let Some(secret) = captures.get(1).or_else(|| captures.get(0)) else { continue };
-            let overlaps = |other: &Finding| secret.start() < other.at.end && other.at.start < secret.end();
-            let is_plain = is_generic && !is_random(secret.as_str());
-            if !is_plain && !found.iter().any(overlaps) {
-                found.push(Finding { rule: rule.name, at: secret.range() });
+        let mut found: BTreeMap<usize, Finding<'_>> = BTreeMap::new();
+        let lower = line.to_ascii_lowercase();
+        for rule in &self.all {
+            if !rule.keywords.is_empty() && !rule.keywords.iter().any(|keyword| lower.contains(keyword)) {
+                continue;
+            }
+            // Whether an exception matches the line is the same for all of its secrets.
+            let mut lines = None;
+            for captures in rule.regex.captures_iter(line) {
+                let Some(at) = rule.secret_of(line, &captures) else { continue };
+                let lines: &Vec<bool> = lines.get_or_insert_with(|| {
+                    rule.allowlists.iter().map(|list| list.matches_line(line)).collect()
+                });
+                let allows = |(list, matches_line): (&Arc<Allowlist>, &bool)| {
+                    list.allows(&line[at.clone()], &captures[0], *matches_line)
+                };
+                let overlaps =
+                    found.range(..at.end).next_back().is_some_and(|(_, other)| other.at.end > at.start);
+                if !overlaps && !rule.allowlists.iter().zip(lines).any(allows) {
+                    found.insert(at.start, Finding { rule: &rule.name, at });
+                }
             }
         }
+        found.into_values().collect()
     }
-    found.sort_by_key(|finding| finding.at.start);
-    found
 }
 
-/// Returns true if a value has digits, and as many different characters as random texts have.
-fn is_random(text: &str) -> bool {
-    let mut counts = [0_u32; 256];
-    text.bytes().for_each(|byte| counts[usize::from(byte)] += 1);
-    let length = text.len() as f64;
-    let shares = counts.iter().filter(|count| **count > 0).map(|count| f64::from(*count) / length);
-    let entropy: f64 = shares.map(|share| -share * share.log2()).sum();
-    entropy >= ENTROPY_MIN && text.bytes().any(|byte| byte.is_ascii_digit())
+impl Rule {
+    /// Returns the place of the secret in a match, if it has one.
+    fn secret_of(&self, line: &str, captures: &Captures<'_>) -> Option<Range<usize>> {
+        let whole = captures.get(0)?;
+        let first = || captures.iter().skip(1).flatten().find(|group| !group.is_empty()).unwrap_or(whole);
+        let secret = match self.secret {
+            Secret::First => first(),
+            Secret::Word => is_word_start(&line[..whole.start()]).then(first)?,
+            Secret::Group(number) => captures.get(number)?,
+            Secret::Named => captures.get(2).filter(|value| is_secret_value(&captures[1], value.as_str()))?,
+        };
+        let is_random = self.entropy.is_none_or(|least| entropy(secret.as_str()) > least);
+        (is_random && !secret.is_empty()).then(|| secret.range())
+    }
 }
 
 #[cfg(test)]
@@ -158,7 +237,8 @@ mod tests {
     use super::*;
 
     fn found(line: &str) -> Vec<(&'static str, &str)> {
-        find(line, |_| true).into_iter().map(|finding| (finding.rule, &line[finding.at])).collect()
+        static ALL: LazyLock<Rules> = LazyLock::new(|| Rules::new(built_in()).unwrap());
+        ALL.find(line).into_iter().map(|finding| (&**finding.rule, &line[finding.at])).collect()
     }
 
     /// Returns a text that has the form of a token without being one.
@@ -173,7 +253,16 @@ mod tests {
         const HEX: &str = "0a1b2c3d4e5f6789";
         let all = |length| random(length, ALL);
         let check = |rule: &str, secret: String| {
-            for line in [secret.clone(), format!("sent \"{secret}\" to x"), format!("a={secret}&b=c")] {
+            let around = [
+                "@",
+                "sent \"@\" to x",
+                "a=@&b=c",
+                r#"{"a":"b\n@"}"#,
+                "a%3D@%26",
+                "\x1b[32m@\x1b[0m",
+                r"\u003d@",
+            ];
+            for line in around.map(|around| around.replace('@', &secret)) {
                 assert_eq!(found(&line), [(rule, secret.as_str())], "{line}");
             }
         };
@@ -204,6 +293,52 @@ mod tests {
         check("key=1111111111111111", &[]);
         check("the monkey=2024 and the keyboard", &[]);
         check("GET /index.html 200 1234", &[]);
+    }
+
+    #[test]
+    fn secrets_are_found_in_their_everyday_surroundings() {
+        let around = [
+            "SECRET_KEY_BASE=#",
+            "DB_PASSWORD_PROD=#",
+            "\"secretValue\": \"#\"",
+            "password     = #",
+            r##"{\"apiKey\":\"#\"}"##,
+            "curl -s -u me:# https://a",
+            "Authorization: Bearer #",
+            "postgres://me:#@db/a",
+            "run --db-password # -v",
+            "next=%3Ftoken%3D#",
+            "AWS_SECRET_ACCESS_KEY=#",
+            "MYSQL_PWD=#",
+            "x-auth-token: #",
+        ];
+        for secret in ["q8Zr2LmX0vTb5NcE", "0a1b2c3d4e5f67890f1e2d3c4b5a6978", "qZrLmXvTbNcEwYdKpHsJ"] {
+            for line in around.map(|around| around.replace('#', secret)) {
+                assert_eq!(
+                    found(&line).iter().map(|(_, text)| *text).collect::<Vec<_>>(),
+                    [secret],
+                    "{line}"
+                );
+            }
+        }
+        assert_eq!(found("password=S0mmer!2024 ok"), [(GENERIC, "S0mmer!2024")]);
+        assert_eq!(found("secret_key=q8Zr2/LmX0vTb/5NcEwY7dKp"), [(GENERIC, "q8Zr2/LmX0vTb/5NcEwY7dKp")]);
+    }
+
+    #[test]
+    fn paths_names_and_placeholders_stay() {
+        for line in [
+            "TTY=pts/0 ; PWD=/home/ubuntu/projects/web2 ; USER=root",
+            r#"{"key":"kube-system/coredns-5d78c9869d"}"#,
+            "s3 key=uploads/2026/12/report-final.pdf key=photos/aB3dEf9GhK.jpg key=coredns-5d78c9869d-x2v9k",
+            "password_file=/run/secrets/db-password2 token_url=https://login.example/oauth2/v1",
+            "secret=kube-system/default-token-x7k2p secretName=grafana-admin-x7k2p9",
+            "author=JohnSmith1984xyz key_id=q8Zr2LmX0vTb5NcE public_key=q8Zr2LmX0vTb5NcE",
+            "password=******** password=${DB_PASSWORD1} token_expires=2026-12-26T05:46:01Z",
+            "xAKIAABCDEFGH23456789 https://host:8080/a@b",
+        ] {
+            assert_eq!(found(line), [], "{line}");
+        }
     }
 
     #[test]
