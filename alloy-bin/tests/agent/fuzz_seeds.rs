@@ -12,6 +12,9 @@ use alloy_bin::testing::stages::check_stages;
 
 #[path = "../../../fuzz/checks/follower.rs"]
 mod follower;
+#[cfg(feature = "otelcol")]
+#[path = "../../../fuzz/checks/parsers.rs"]
+mod parsers;
 
 fn replay(target: &str, check: fn(&str)) {
     let text = |seed: Vec<u8>| String::from_utf8(seed).expect("seeds of the language are text");
@@ -121,4 +124,44 @@ fn seeds_of_otlp_hold() {
         check_packed(&seed);
     });
     replay_bytes("otlp_json", |seed| check_json(&seed));
+}
+
+/// Tries each seed, and copies of it with some bytes changed.
+fn replay_changed(target: &str, check: fn(&[u8])) {
+    replay_bytes(target, |seed| {
+        check(&seed);
+        let mut random = Random::new(seed.len() as u64);
+        for _ in 0..200 {
+            let mut changed = seed.clone();
+            for _ in 0..=random.index(3) {
+                let at = random.index(changed.len());
+                changed[at] = if random.below(2) == 0 {
+                    random.index(256) as u8
+                } else {
+                    seed[random.index(seed.len())]
+                };
+            }
+            // Shown if it breaks something.
+            println!("{target}: {}", changed.escape_ascii());
+            check(&changed);
+        }
+    });
+}
+
+#[test]
+fn seeds_of_other_parsers_hold_with_some_bytes_changed() {
+    #[cfg(feature = "otelcol")]
+    {
+        replay_changed("jaeger", parsers::jaeger);
+        replay_changed("zipkin", parsers::zipkin);
+        replay_changed("remote_write", parsers::remote_write);
+        replay_changed("ottl", |seed| parsers::ottl(&String::from_utf8_lossy(seed)));
+        replay_changed("template", |seed| parsers::template(&String::from_utf8_lossy(seed)));
+    }
+    #[cfg(feature = "faro")]
+    replay_changed("faro", alloy_faro::receiver::fuzzing::check_payload);
+    #[cfg(feature = "pyroscope")]
+    replay_changed("pprof", alloy_pyroscope::scrape::fuzzing::check_profile);
+    #[cfg(feature = "syslog")]
+    replay_changed("syslog", alloy_syslog::fuzzing::check_stream);
 }
