@@ -240,7 +240,7 @@ async fn wrong_credentials_are_told_from_an_outage() {
 async fn a_request_for_a_token_follows_redirects_only_within_its_origin() {
     let (tokens, other, server) =
         (Server::start(None).await, Server::start(None).await, Server::start(None).await);
-    let oauth2 = || {
+    let oauth2 = |tokens: &Server| {
         client(&format!(
             "oauth2 {{\nclient_id = \"a\"\nclient_secret = \"b\"\ntoken_url = {:?}\n}}",
             tokens.http()
@@ -248,8 +248,9 @@ async fn a_request_for_a_token_follows_redirects_only_within_its_origin() {
     };
     tokens.redirect(308, "/moved");
     tokens.json(200, r#"{"access_token": "t"}"#);
-    assert_eq!(get(&oauth2(), &server.http()).await, Ok(StatusCode::OK));
+    assert_eq!(get(&oauth2(&tokens), &server.http()).await, Ok(StatusCode::OK));
     assert_eq!((tokens.last().uri.as_str(), server.last().header("authorization")), ("/moved", "Bearer t"));
-    (0..2).for_each(|_| tokens.redirect(308, &other.http()));
-    assert!(get(&oauth2(), &server.http()).await.is_err() && other.seen().is_empty());
+    let tokens = Server::start(None).await;
+    tokens.redirect(308, &other.http());
+    assert!(get(&oauth2(&tokens), &server.http()).await.is_err() && other.seen().is_empty());
 }
