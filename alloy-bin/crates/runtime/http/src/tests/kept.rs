@@ -180,8 +180,11 @@ async fn no_read_of_a_large_body_fills_a_buffer_of_16_kib() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let mut far = listener.accept().await.unwrap().0;
-    let sent = tokio::spawn(async move { far.write_all(&[1; 100_000]).await });
     let mut stream = TokioIo::new(Stream::new(TokioIo::new(near)));
+    // A connection reads nothing before its first request.
+    stream.write_all(b"?").await.unwrap();
+    far.read_u8().await.unwrap();
+    let sent = tokio::spawn(async move { far.write_all(&[1; 100_000]).await });
     let (mut buffer, mut total) = (vec![0; 1 << 20], 0);
     loop {
         let read = stream.read(&mut buffer).await.unwrap();
