@@ -11,8 +11,8 @@ use regex::Regex;
 use crate::map::Map;
 use crate::value::Value;
 
-/// The known expressions: in each line a name, a blank and the expression.
-const KNOWN: &str = include_str!(concat!(env!("OUT_DIR"), "/grok_patterns"));
+/// The known expressions: a name, a blank and the expression, with a tab before the next name.
+const KNOWN: &str = env!("GROK_PATTERNS");
 
 /// Expressions that the Collector has in addition, or that need another form for this engine.
 const OWN: [(&str, &str); 5] = [
@@ -162,7 +162,7 @@ impl Expansion<'_> {
 
 /// Returns a known expression in Go's syntax: without assertions about neighbours, and with plain groups for atomic ones.
 fn known(name: &str) -> Option<String> {
-    let mut rest = KNOWN.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+    let mut rest = KNOWN.split('\t').find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
     let mut plain = String::new();
     while let Some(at) = ["(?!", "(?=", "(?<!", "(?<="].iter().filter_map(|begin| rest.find(begin)).min() {
         plain.push_str(&rest[..at]);
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn every_known_pattern_compiles() {
-        let names = KNOWN.lines().filter_map(|line| line.split(' ').next());
+        let names = KNOWN.split('\t').filter_map(|line| line.split(' ').next());
         let wrong: Vec<String> =
             names.filter_map(|name| Grok::new(&format!("%{{{name}:all}}"), &[], false).err()).collect();
         assert_eq!(wrong, [""; 0]);
