@@ -6,7 +6,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::time::sleep_until;
 
-use crate::{Cluster, ClusterEvent, Handover, Incoming, Membership, NodeName, Phase, View};
+use crate::{
+    Balancer, Cluster, ClusterEvent, Handover, Incoming, Key, KeyCost, Load, MemberLoad, Membership,
+    NodeName, Phase, StableKey, View, Workload,
+};
 
 /// Time for which the driver sleeps if no handover has a deadline.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -56,12 +59,21 @@ pub trait Groups: Sync {
 
     /// Takes a [report](Handover::poll_report) for the logs.
     fn report(&self, event: ClusterEvent);
+
+    /// Returns false while this member must neither offer nor take keys to balance the load.
+    fn may_balance(&self) -> bool {
+        true
+    }
+
+    /// Takes the loads of the members, every 2 s.
+    fn note_loads(&self, _loads: Vec<MemberLoad>) {}
 }
 
 /// Passes views, messages and timeouts to the handovers of a member, and sends their messages. The caller only starts
 /// and stops the work on keys. [`Worker`](crate::Worker) is built on it.
 ///
 /// - A message for a group that does not exist here is answered, so that its sender does not wait for this member.
+/// - A [`Balancer`] moves keys by their [costs](Handover::set_cost), over all shared groups together.
 /// - If the member becomes active without having found the members that it is told to join, keys with saved states
 ///   [wait](Handover::wait_if_alone) for 10 s.
 pub struct HandoverDriver<'a, G> {
@@ -69,13 +81,15 @@ pub struct HandoverDriver<'a, G> {
     cluster: Option<&'a Cluster>,
     groups: &'a G,
     view: Arc<View>,
+    balancer: Balancer,
 }
 
 impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// Creates a driver, and passes the current view to the groups. `cluster` sends the messages; it is `None` if there
     /// is no network, as with [`Solo`](crate::Solo).
     pub fn new(membership: &'a dyn Membership, cluster: Option<&'a Cluster>, groups: &'a G) -> Self {
-        let driver = HandoverDriver { membership, cluster, groups, view: membership.view() };
+        let balancer = Balancer::new(Instant::now(), membership.me().clone());
+        let mut driver = HandoverDriver { membership, cluster, groups, view: membership.view(), balancer };
         driver.pass_view();
         driver.send();
         driver
@@ -86,7 +100,14 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
     /// `incoming` waits for the next message, as the `recv` of [`Cluster::incoming`] does. A message is returned if no
     /// group has its channel and the channel contains `#`: such channels are for the caller's own messages.
     pub async fn turn(&mut self, incoming: impl Future<Output = Option<Incoming>>) -> Option<Incoming> {
-        let deadline = self.groups.all().iter().filter_map(|group| group.poll_deadline()).min();
+        let (deadline, balances) = {
+            let groups = self.groups.all();
+            let is_any_shared = groups.iter().any(|group| group.is_shared());
+            (
+                groups.iter().filter_map(|group| group.poll_deadline()).min(),
+                is_any_shared && self.cluster.is_some(),
+            )
+        };
         let deadline = deadline.unwrap_or_else(|| Instant::now() + IDLE);
         let mut for_caller = None;
         tokio::select! {
@@ -97,6 +118,11 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
             }
             Some(message) = incoming => for_caller = self.deliver(message),
             () = self.groups.changed() => {}
+            () = sleep_until(self.balancer.poll_deadline().into()), if balances => {
+                self.balancer.set_paused(!self.groups.may_balance());
+                self.balancer.handle_timeout(Instant::now(), &mut SharedGroups(self.shared_groups().collect()));
+                self.groups.note_loads(self.balancer.loads());
+            }
             () = sleep_until(deadline.into()) => {
                 // Groups that are not shared have timers, too. A deadline that is not handled would be due again at once.
                 self.groups.all().iter().for_each(|group| group.change(Handover::handle_timeout));
@@ -110,7 +136,8 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
         self.groups.all().into_iter().filter(|group| group.is_shared())
     }
 
-    fn pass_view(&self) {
+    fn pass_view(&mut self) {
+        self.balancer.set_view(Instant::now(), self.view.clone());
         for group in self.shared_groups() {
             group.change(|handover, now| {
                 // A new group may have got a later view than the driver has seen.
@@ -134,11 +161,17 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
     }
 
     /// Passes a message to its group. Returns it if it is for the caller.
-    fn deliver(&self, message: Incoming) -> Option<Incoming> {
-        if let Some(group) = self.groups.find(&message.channel).filter(|group| group.is_shared()) {
-            group.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
-        } else if message.channel.contains('#') {
+    fn deliver(&mut self, message: Incoming) -> Option<Incoming> {
+        let group = self.groups.find(&message.channel).filter(|group| group.is_shared());
+        if group.is_none() && message.channel.contains('#') {
             return Some(message);
+        }
+        if Balancer::is_message(&message.payload) {
+            let mut workload = SharedGroups(self.shared_groups().collect());
+            self.balancer.set_paused(!self.groups.may_balance());
+            self.balancer.handle_message(Instant::now(), &message.from, &message.payload, &mut workload);
+        } else if let Some(group) = group {
+            group.change(|handover, now| handover.handle_message(now, &message.from, &message.payload));
         } else if let Some(cluster) = self.cluster
             && let Some(reply) = Handover::reply_without_group(&message.payload)
         {
@@ -147,7 +180,7 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
         None
     }
 
-    fn send(&self) {
+    fn send(&mut self) {
         let Some(cluster) = self.cluster else { return };
         for group in self.shared_groups() {
             for (to, message) in group.take_messages() {
@@ -157,5 +190,41 @@ impl<'a, G: Groups> HandoverDriver<'a, G> {
                 self.groups.report(report);
             }
         }
+        // The balancer uses the channel of a group, because a caller may pass on only those.
+        while let Some((to, message)) = self.balancer.poll_message() {
+            if let Some(group) = self.shared_groups().next() {
+                cluster.send(&to, group.name(), message);
+            }
+        }
+    }
+}
+
+/// The keys of all shared groups together.
+struct SharedGroups<G>(Vec<Arc<G>>);
+
+impl<G: Group> Workload for SharedGroups<G> {
+    fn measure(&mut self, now: Instant) -> Load {
+        self.0.iter().map(|group| group.with_handover(|handover| handover.measure(now))).sum()
+    }
+
+    fn movable(&self) -> Vec<KeyCost> {
+        let mut all = Vec::new();
+        for group in &self.0 {
+            let (id, keys) = (Key::of(group.name()), group.with_handover(|handover| handover.movable()));
+            all.extend(keys.into_iter().map(|key| KeyCost { group: id, ..key }));
+        }
+        all
+    }
+
+    fn take(&mut self, _now: Instant, from: &NodeName, keys: &[KeyCost]) -> f64 {
+        let mut taken = 0.0;
+        for group in &self.0 {
+            let id = Key::of(group.name());
+            let keys: Vec<KeyCost> = keys.iter().filter(|key| key.group == id).cloned().collect();
+            if !keys.is_empty() {
+                taken += group.change(|handover, now| handover.take(now, from, &keys));
+            }
+        }
+        taken
     }
 }

@@ -9,6 +9,7 @@
 //! [`Swim`] is the same protocol without sockets. A [`Sharder`] ranks the
 //! owners of a key in a [`View`]. [`Handover`] moves keys and their state when the owners change,
 //! a [`HandoverDriver`] connects it with the cluster, and a [`StateStore`] keeps the states on disk.
+//! A [`Balancer`] moves a few keys if their [costs](Handover::set_cost) overload a member.
 //! [`Backlogs`] keeps the results of a key in order if its last owner has not delivered them yet.
 //!
 //! A node that no longer hears any other node takes over no keys for
@@ -33,6 +34,7 @@ mod assignment;
 mod bounded;
 
 mod backlogs;
+mod balance;
 mod handover;
 mod store;
 
@@ -90,12 +92,13 @@ mod recorded;
 
 pub use assignment::{Assignment, Move};
 pub use backlogs::{Backlog, BacklogStatus, Backlogs};
+pub use balance::{Balancer, KeyCost, Load, MemberLoad, Workload};
 pub use config::Timing;
 pub use error::Error;
 pub use event::ClusterEvent;
 pub use handover::{
-    Activity, Event, Handover, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind, KeyStatus, Origin,
-    STATE_BYTES_MAX, Trust, Version,
+    ATTACHMENT_BYTES_MAX, Activity, Event, Handover, HandoverOptions, HandoverStats, KeyProblem,
+    KeyProblemKind, KeyStatus, Origin, Placement, STATE_BYTES_MAX, Trust, Version,
 };
 pub use hint::Hint;
 pub use key::StableKey;

@@ -218,8 +218,8 @@ mod tests {
     #[test]
     fn another_version_and_an_unknown_kind_are_not_damage() {
         for mut sealer in sealers() {
-            let theirs = Versions { lowest: 4, highest: 6 };
-            let packet = seal(&mut sealer, head(4, theirs), b"of the future");
+            let theirs = Versions { lowest: 5, highest: 7 };
+            let packet = seal(&mut sealer, head(5, theirs), b"of the future");
             assert_eq!(open(&mut sealer, SPOKEN, 7, &packet), Err(PacketError::OtherVersion(theirs)));
         }
         let [mut sealer, _] = sealers();

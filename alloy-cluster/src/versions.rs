@@ -5,6 +5,7 @@
 //! | 1 | drops a message that has anything unknown in it |
 //! | 2 | skips kinds and trailing fields that it does not know; its packets tell the versions that it speaks |
 //! | 3 | reports its backlogs, and the keys that it cannot work on; its packets are those of version 2 |
+//! | 4 | ranks by the zones of keys and by pins, reports its load, and takes attachments; the same packets |
 //!
 //! A member announces its versions in its attributes, which gossip brings to all members, also
 //! through members of version 1. Two members use the highest version that both speak. A node whose
@@ -21,6 +22,8 @@ pub(crate) struct Versions {
     pub(crate) highest: u8,
 }
 
+/// The version from which on members know zones of keys, pins, loads and attachments.
+pub(crate) const PLACEMENT_VERSION: u8 = 4;
 /// The highest version that the four bits in a revision can tell.
 const IN_REVISION_MAX: u8 = 16;
 /// The bits of a revision that count the changes. The other bits tell the versions.
@@ -28,7 +31,7 @@ pub(crate) const REVISION_COUNTER: u32 = 0x00ff_ffff;
 
 impl Versions {
     /// The versions that this program speaks.
-    pub(crate) const SPOKEN: Versions = Versions { lowest: 1, highest: 3 };
+    pub(crate) const SPOKEN: Versions = Versions { lowest: 1, highest: 4 };
 
     /// Returns the highest version that both speak.
     pub(crate) fn common(self, other: Versions) -> Option<u8> {

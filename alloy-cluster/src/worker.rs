@@ -55,6 +55,7 @@ const LAST_SAVE_MAX: Duration = Duration::from_secs(10);
 /// - A job that returns by itself is done: it starts again only on another member.
 /// - A job that panics is started again after a second, with its last state.
 /// - A job that does not stop [in time](Worker::with_stop_patience) is aborted. The next owner gets its last state.
+/// - If jobs report their [costs](KeyState::set_cost), a few keys move so that all members have about the same load.
 ///
 /// Faults are reported as [`ClusterEvent::Worker`](crate::ClusterEvent::Worker), and counted in
 /// [`WorkerHandle::job_stats`]. A member may have several workers with different names.
@@ -167,6 +168,14 @@ impl<T: Clone + Send + 'static> Worker<T> {
     #[must_use]
     pub fn with_store(mut self, store: impl StateStore) -> Self {
         self.settings.store = Some(Arc::new(Mutex::new(store)));
+        self
+    }
+
+    /// Sets the preferred zones of the keys, the same on all members. A key runs on a member in its
+    /// [zone](crate::ClusterConfig::zone) while there is one, and otherwise on any member.
+    #[must_use]
+    pub fn with_zones<Z: Into<Arc<str>>>(self, zones: impl IntoIterator<Item = (Key, Z)>) -> Self {
+        self.handle.set_zones(zones);
         self
     }
 

@@ -14,6 +14,8 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+#[path = "loopback/balance.rs"]
+mod balance;
 #[path = "loopback/jobs.rs"]
 mod jobs;
 #[path = "loopback/members.rs"]

@@ -170,6 +170,11 @@ impl Backlogs {
         self.report_by(due);
     }
 
+    /// Returns true if this node has reported a backlog that is not empty.
+    pub fn is_behind(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| !own.is_empty())
+    }
+
     /// Sets whether the destination has taken this node's last request.
     pub fn set_delivering(&mut self, now: Instant, is_delivering: bool) {
         self.delivering_since = is_delivering.then(|| self.delivering_since.unwrap_or(now));

@@ -256,6 +256,12 @@ impl Handover {
         };
         *counter += 1;
         debug_assert!(view.member(&self.me).is_some(), "only an active member starts");
+        let state = match (state, self.attachments.received.remove(&key), &origin) {
+            (Some(state), Some((sender, rest)), Origin::Handed { from }) if sender == *from => {
+                Some([state, rest].concat().into())
+            }
+            (state, ..) => state,
+        };
         self.set_role(now, key, Role::Acting);
         self.restart.note_change(key);
         self.events.push_back(Event::Start { key, state, origin });
@@ -330,6 +336,7 @@ impl Handover {
         if self.restart.is_loading {
             return self.outbox.answer(from, key, AnswerKind::Wait, None);
         }
+        self.tell_pin(from, key);
         self.note_known(now, from, key);
         self.loan_claimed(now, from, key);
         let Some(entry) = self.entries.get_mut(&key) else { return self.answer_idle(from, key) };
@@ -455,7 +462,7 @@ impl Handover {
     /// Sends unanswered claims again, and ends those whose time is over.
     pub(super) fn check_claims(&mut self, now: Instant) {
         let resend_interval = self.options.resend_interval;
-        let mut expired = Vec::new();
+        let (mut expired, mut repeated) = (Vec::new(), Vec::new());
         for key in &self.claiming {
             let entry = self.entries.get_mut(key).expect("a claimed key has its entry");
             let Role::Claiming(claim) = &mut entry.role else { continue };
@@ -465,8 +472,12 @@ impl Handover {
                 claim.resend_at = now + resend_interval;
                 for name in &claim.waiting {
                     self.outbox.claim(name, *key);
+                    repeated.extend(self.pins.of_key(*key, &self.view).map(|_| (name.clone(), *key)));
                 }
             }
+        }
+        for (name, key) in repeated {
+            self.tell_pin(&name, key);
         }
         for key in expired {
             self.stats.claims_expired += 1;
@@ -504,6 +515,7 @@ impl Handover {
             self.claiming.insert(key);
         } else {
             self.claiming.remove(&key);
+            self.attachments.received.remove(&key);
         }
         if !is_acting {
             entry.misplaced_since = None;

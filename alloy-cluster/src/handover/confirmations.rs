@@ -35,6 +35,10 @@ impl Unconfirmed {
         self.by_key.len()
     }
 
+    pub(super) fn contains(&self, key: Key) -> bool {
+        self.by_key.contains_key(&key)
+    }
+
     pub(super) fn remove(&mut self, key: Key) {
         self.by_key.remove(&key);
     }

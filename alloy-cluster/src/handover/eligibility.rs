@@ -12,6 +12,7 @@ use super::ability::Ability;
 use super::key_sets::{Compared, SINCE_VERSION};
 use super::machine::Handover;
 use super::types::{KeyProblem, KeyProblemKind};
+use crate::versions::PLACEMENT_VERSION;
 use crate::{Key, NodeName, Rank};
 
 /// Time for which a member may lack a new key. It can be short: a stand-in only begins the work early.
@@ -86,22 +87,26 @@ impl Handover {
     /// Returns the owner and the successor under the current view.
     pub(super) fn ranked(&self, key: Key) -> (Option<NodeName>, Option<NodeName>) {
         let mut rank = Rank::new();
-        self.sharder.rank(key, &self.view, 2, &mut rank);
+        self.rank(key, &self.view, 2, &mut rank);
         let members = self.view.members();
         let is_skipped = rank.iter().any(|index| !self.is_eligible(&members[*index].node.name, key));
         if is_skipped && !self.eligibility.deleted.contains(&key) {
-            self.sharder.rank(key, &self.view, members.len(), &mut rank);
+            self.rank(key, &self.view, members.len(), &mut rank);
             // The sort is stable, so an obstacle that all members share changes nothing.
-            rank.sort_by_key(|index| self.obstacle(&members[*index].node.name, key));
+            let zone = self.zone_of(key);
+            rank.sort_by_key(|index| {
+                let member = &members[*index];
+                (self.obstacle(&member.node.name, key), zone.is_some_and(|zone| *member.zone != *zone))
+            });
         }
         let mut names = rank.into_iter().map(|index| members[index].node.name.clone());
         (names.next(), names.next())
     }
 
-    /// Returns the first members in the sharder's rank, whether or not they are eligible.
+    /// Returns the first members in rank, whether or not they are eligible.
     pub(super) fn first_ranked(&self, key: Key, count: usize) -> Vec<NodeName> {
         let mut rank = Rank::new();
-        self.sharder.rank(key, &self.view, count, &mut rank);
+        self.rank(key, &self.view, count, &mut rank);
         rank.into_iter().map(|index| self.view.members()[index].node.name.clone()).collect()
     }
 
@@ -125,6 +130,8 @@ impl Handover {
     pub(super) fn follow_versions(&mut self) {
         self.eligibility.is_enabled =
             self.view.understands(&self.me, SINCE_VERSION) && self.do_all_understand(SINCE_VERSION);
+        self.all_know_placement =
+            self.view.understands(&self.me, PLACEMENT_VERSION) && self.do_all_understand(PLACEMENT_VERSION);
     }
 
     /// Notes all keys of this node that a member does not know, and moves the keys for which that changes the owner.

@@ -18,7 +18,9 @@ use twox_hash::XxHash3_64;
 use super::ability::Ability;
 use super::eligibility::Missing;
 use super::machine::Handover;
+use super::pins::Terms;
 use super::wire::{Answer, AnswerKind, BUCKETS, BucketKeys, Message, Summary};
+use super::zones::Agreement;
 use crate::{Key, NodeName, Phase};
 
 /// The version of the protocol from which on members compare their keys.
@@ -33,7 +35,7 @@ const ROUND_MEMBERS: usize = 4;
 #[derive(Default)]
 pub(super) struct KeySets {
     /// The digest of this node's keys; 0 if it has none.
-    digest: u64,
+    pub(super) digest: u64,
     pub(super) peers: BTreeMap<NodeName, Peer>,
     pub(super) round_at: Option<Instant>,
     /// The index of the member with which the next round begins.
@@ -45,6 +47,7 @@ pub(super) struct KeySets {
 pub(super) struct Peer {
     incarnation: u64,
     pub(super) ability: Ability,
+    pub(super) zones: Agreement,
     pub(super) compared: Option<Compared>,
     /// The keys of this node that the member does not know.
     pub(super) missing: BTreeMap<Key, Missing>,
@@ -75,9 +78,7 @@ impl Handover {
                 Message::Answer(answers.collect())
             }
             Message::Answer(answers) => Message::Taken(answers.iter().map(|answer| answer.key).collect()),
-            Message::Summary(Summary { is_question: true, .. }) => {
-                Message::Summary(Summary { is_question: false, ability: Ability::Able, digest: 0 })
-            }
+            Message::Summary(Summary { is_question: true, .. }) => Message::Summary(Summary::default()),
             _ => return None,
         };
         Some(reply.encode())
@@ -136,14 +137,22 @@ impl Handover {
     /// Sends this node's summary to a member, which answers with its own.
     pub(super) fn ask_for_summary(&mut self, name: &NodeName) {
         if self.key_sets.digest != 0 && self.view.understands(name, SINCE_VERSION) {
-            self.outbox.first(name, Message::Summary(Summary { is_question: true, ..self.summary() }));
+            self.outbox.first(name, Message::Summary(Summary { is_question: true, ..self.summary(name) }));
         }
     }
 
     pub(super) fn handle_summary(&mut self, now: Instant, from: &NodeName, summary: Summary) {
         if summary.is_question {
-            self.outbox.first(from, Message::Summary(self.summary()));
+            self.outbox.first(from, Message::Summary(self.summary(from)));
         }
+        if self.key_sets.digest != 0 && summary.your_pins != self.pins.digest(&self.me) {
+            self.tell_pins(from);
+        }
+        if summary.digest == 0 {
+            // The member may lack the group, and then cannot withdraw its pins.
+            self.handle_pins(now, from, Terms::new());
+        }
+        self.compare_zones(now, from, summary);
         let (mine, theirs) = (self.key_sets.digest, summary.digest);
         let Some(peer) = self.key_sets.peers.get_mut(from) else { return };
         let before = std::mem::replace(&mut peer.ability, summary.ability);
@@ -201,8 +210,14 @@ impl Handover {
         }
     }
 
-    fn summary(&self) -> Summary {
-        Summary { is_question: false, ability: self.failures.ability, digest: self.key_sets.digest }
+    fn summary(&self, to: &NodeName) -> Summary {
+        Summary {
+            is_question: false,
+            ability: self.failures.ability,
+            digest: self.key_sets.digest,
+            zones: self.zones.digest,
+            your_pins: self.pins.digest(to),
+        }
     }
 
     fn schedule_round(&mut self, now: Instant) {
@@ -211,7 +226,7 @@ impl Handover {
         }
     }
 
-    fn wanted(&self) -> impl Iterator<Item = Key> {
+    pub(super) fn wanted(&self) -> impl Iterator<Item = Key> {
         self.entries.iter().filter(|(_, entry)| entry.wanted).map(|(key, _)| *key)
     }
 
@@ -225,7 +240,7 @@ impl Handover {
     }
 }
 
-fn hash(key: Key) -> u64 {
+pub(super) fn hash(key: Key) -> u64 {
     XxHash3_64::oneshot(&key.to_le_bytes())
 }
 

@@ -7,16 +7,20 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::ability::Failures;
+use super::attachments::Attachments;
 use super::confirmations::Unconfirmed;
+use super::costs::Costs;
 use super::eligibility::Eligibility;
 use super::entry::{Entry, Held, Role};
 use super::key_sets::KeySets;
 use super::outbox::Outbox;
+use super::pins::Pins;
 use super::replicas::Replicas;
 use super::rules::{OtherRules, Rules};
 use super::saved::Restart;
 use super::types::{Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version};
 use super::wire::Message;
+use super::zones::Zones;
 use crate::codec::CodecError;
 use crate::event::ClusterEvent;
 use crate::{Key, NodeName, Phase, Sharder, View};
@@ -44,6 +48,7 @@ const FORGET_TICK: Duration = Duration::from_secs(30);
 ///    member in rank that knows it and can work.
 /// 6. A node that was stalled or cut off claims its keys again [before it acts](Handover::may_act).
 /// 7. [Saved states](Handover::expect_saved_states) survive a restart of all members in any order.
+/// 8. A key with a [zone](Handover::set_zones) belongs to a member in that zone, if one can work on it.
 ///
 /// During a partition, both sides may act on a key. After it, the owner keeps the newer state.
 ///
@@ -67,6 +72,12 @@ pub struct Handover {
     pub(super) failures: Failures,
     pub(super) key_sets: KeySets,
     pub(super) eligibility: Eligibility,
+    /// True if all members that own keys rank by zones and pins.
+    pub(super) all_know_placement: bool,
+    pub(super) zones: Zones,
+    pub(super) pins: Pins,
+    pub(super) costs: Costs,
+    pub(super) attachments: Attachments,
     pub(super) rules: Rules,
     pub(super) other_rules: OtherRules,
     pub(super) reports: VecDeque<ClusterEvent>,
@@ -102,6 +113,11 @@ impl Handover {
             failures: Failures::default(),
             key_sets: KeySets::default(),
             eligibility: Eligibility::default(),
+            all_know_placement: false,
+            zones: Zones::default(),
+            pins: Pins::default(),
+            costs: Costs::default(),
+            attachments: Attachments::default(),
             rules,
             other_rules: OtherRules::default(),
             reports: VecDeque::new(),
@@ -148,6 +164,7 @@ impl Handover {
                 self.place(now, key);
             }
         }
+        self.digest_zones();
         self.schedule_forgetting(now);
     }
 
@@ -170,16 +187,21 @@ impl Handover {
         self.other_rules.retain(|name| view.member(name).is_some() && !restarted.contains(name));
         let had_obstacles = self.has_obstacles();
         self.follow_versions();
+        let pinned: Vec<Key> = self.pins.keys().collect();
+        self.follow_pins(&restarted);
         self.follow_members(now);
+        self.review_zones();
         if is_interrupted {
             self.ask_again(now);
         }
         self.follow_restart(now, &before);
-        if had_obstacles {
+        if had_obstacles || !self.zones.by_key.is_empty() {
             self.place_all(now);
         } else {
             self.affected(&before).into_iter().for_each(|key| self.place(now, key));
+            self.place_known(now, pinned);
         }
+        self.remove_needless_pins(now);
         self.renew_second_copies(now);
         if !restarted.is_empty() {
             self.loans_forgotten(now, &restarted);
@@ -255,7 +277,12 @@ impl Handover {
             Ok(Message::Offer(keys)) => keys.into_iter().for_each(|key| self.handle_offer(from, key)),
             Ok(Message::Replicate { batch, copies }) => self.handle_copies(now, from, batch, copies),
             Ok(Message::Replicated { batch }) => self.handle_replicated(from, batch),
-            Ok(Message::Taken(keys)) => self.handle_taken(from, keys),
+            Ok(Message::Taken(keys)) => {
+                self.handle_taken(from, keys);
+                self.send_attachments(now);
+            }
+            Ok(Message::Pins(terms)) => self.handle_pins(now, from, terms),
+            Ok(Message::Attachment { key, bytes }) => self.handle_attachment(from, key, bytes),
             Ok(Message::Rules(rules)) => self.handle_rules(from, rules),
             Ok(Message::Expected(names)) => self.handle_expected(now, from, names),
             Ok(Message::Established) => self.handle_established(now),
@@ -274,6 +301,7 @@ impl Handover {
             self.tick_at = None;
             self.check_claims(now);
             self.hand_over_again(now);
+            self.send_attachments(now);
         }
         if self.remind_at.is_some_and(|at| at <= now) {
             self.remind_at = None;
@@ -311,6 +339,9 @@ impl Handover {
 
     /// Returns the next message to send, with its receiver.
     pub fn poll_message(&mut self) -> Option<(NodeName, Bytes)> {
+        if let Some((name, pins)) = self.poll_pins() {
+            return Some((name, pins.encode()));
+        }
         let mut outbox = std::mem::take(&mut self.outbox);
         let message = outbox.pop(|name| self.rules_for(name));
         self.outbox = outbox;
@@ -446,6 +477,15 @@ impl Handover {
         }
     }
 
+    /// Evaluates those of the keys that this node knows.
+    pub(super) fn place_known(&mut self, now: Instant, keys: impl IntoIterator<Item = Key>) {
+        for key in keys {
+            if self.entries.contains_key(&key) {
+                self.place(now, key);
+            }
+        }
+    }
+
     pub(super) fn entry(&mut self, now: Instant, key: Key) -> &mut Entry {
         self.entries.entry(key).or_insert_with(|| Box::new(Entry::new(now)))
     }
@@ -484,6 +524,7 @@ impl Handover {
         let entries = &self.entries;
         self.replicas.forget_keys(|key| !entries.contains_key(key));
         self.unknown = self.entries.values().filter(|entry| !entry.wanted).count();
+        self.remove_needless_pins(now);
         self.schedule_forgetting(now);
     }
 }

@@ -9,6 +9,11 @@
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
 //! | `confirmations.rs` | states that were handed over, until the new owners have them |
 //! | `loans.rs` | keys that another member works on because their owner cannot |
+//! | `placement.rs` | the rank of the members for a key |
+//! | `zones.rs` | the members in a key's zone rank first |
+//! | `pins.rs` | keys that a member has taken to balance the load |
+//! | `costs.rs` | the costs of the keys, for the balancer |
+//! | `attachments.rs` | states that are too long to be replicated |
 //! | `eligibility.rs` | the rank skips members that do not know a key or cannot work |
 //! | `key_sets.rs` | members compare their keys |
 //! | `ability.rs` | a member that cannot work at all |
@@ -33,8 +38,10 @@
 
 mod ability;
 mod affected;
+mod attachments;
 mod claims;
 mod confirmations;
+mod costs;
 mod eligibility;
 mod entry;
 mod interruptions;
@@ -42,14 +49,18 @@ mod key_sets;
 mod loans;
 mod machine;
 mod outbox;
+mod pins;
+mod placement;
 mod replicas;
 mod rules;
 mod saved;
 mod types;
 mod wire;
+mod zones;
 
 pub use machine::Handover;
+pub use placement::Placement;
 pub use types::{
-    Activity, Event, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind, KeyStatus, Origin,
-    STATE_BYTES_MAX, Trust, Version,
+    ATTACHMENT_BYTES_MAX, Activity, Event, HandoverOptions, HandoverStats, KeyProblem, KeyProblemKind,
+    KeyStatus, Origin, STATE_BYTES_MAX, Trust, Version,
 };

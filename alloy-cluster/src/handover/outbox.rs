@@ -20,6 +20,8 @@ pub(super) struct Outbox {
 struct Waiting {
     /// Messages that precede all others, at most one of each kind.
     first: Vec<Message>,
+    /// Attachments precede the answers with their states.
+    attachments: Vec<Message>,
     claims: BTreeSet<Key>,
     acting: BTreeSet<Key>,
     offers: BTreeSet<Key>,
@@ -60,6 +62,10 @@ impl Outbox {
 
     pub(super) fn message(&mut self, to: &NodeName, message: Message) {
         self.waiting(to).messages.push(message);
+    }
+
+    pub(super) fn attachment(&mut self, to: &NodeName, message: Message) {
+        self.waiting(to).attachments.push(message);
     }
 
     /// Queues a message that the receiver needs to judge claims and answers. It replaces a waiting one of its kind.
@@ -111,6 +117,9 @@ impl Waiting {
     fn pop(&mut self) -> Option<Message> {
         if !self.first.is_empty() {
             return Some(self.first.remove(0));
+        }
+        if let Some(attachment) = self.attachments.pop() {
+            return Some(attachment);
         }
         if !self.answers.is_empty() {
             let mut answers = Vec::new();

@@ -10,6 +10,9 @@ use crate::{Key, NodeName};
 /// The longest state of one key, in bytes.
 pub const STATE_BYTES_MAX: usize = 64 * 1024;
 
+/// The longest [attachment](super::Handover::handle_stopped_with_attachment) of a state, in bytes. A message has at most 32 MiB.
+pub const ATTACHMENT_BYTES_MAX: usize = 30 * 1024 * 1024;
+
 /// The times and limits of the handover. All nodes should use the same or similar values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandoverOptions {

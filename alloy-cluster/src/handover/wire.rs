@@ -11,17 +11,21 @@
 //!   7 rules             | hash of the sharder (u64) | hash of the options (u64) |
 //!   8 expected          | name (text) ...
 //!   9 established       |
-//!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable | digest (u64) |
+//!  10 summary           | 0 answer, 1 question | 0 able, 1 failing, 2 unable | digests of keys, zones, your pins (u64) |
 //!  11 buckets           | digest (u64) | 128 sums (u32) |
 //!  12 keys              | the asker's digest (u64) | digest (u64) | one bit for each bucket (u128) | key (u64) ...
+//!  13 pins              | key (u64) | term (u32) ...
+//!  14 attachment        | key (u64) | bytes |
 //! copy: | 0 none | or | 1 | term (u64) | sequence (u64) | writer (text) | 0 | or ... | 1 | length (u32) | state |
 //! ```
 //! Messages of other kinds are skipped. Members of version 1 (`versions.rs`) know the kinds 0 to 5, those of
-//! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3.
+//! version 2 the kinds 0 to 7. The answer `saved` is sent only to members of version 3. Those know the kinds
+//! 0 to 12, and their summaries have only the first digest.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::ability::Ability;
+use super::pins::{PINS_MAX, Terms};
 use super::rules::Rules;
 use super::types::{STATE_BYTES_MAX, Version};
 use crate::codec::{CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64};
@@ -63,14 +67,22 @@ pub(super) enum Message {
     Buckets { digest: u64, sums: Box<[u32; BUCKETS]> },
     /// The answer to `Buckets`.
     Keys(BucketKeys),
+    /// All keys that the sender has pinned.
+    Pins(Terms),
+    /// The rest of the state in the sender's next answer for this key.
+    Attachment { key: Key, bytes: Bytes },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     /// True if the sender asks for the receiver's summary.
     pub(super) is_question: bool,
     pub(super) ability: Ability,
     pub(super) digest: u64,
+    /// The digest of the zones of the sender's keys.
+    pub(super) zones: u64,
+    /// The digest of the receiver's pins, as far as the sender knows them.
+    pub(super) your_pins: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,6 +169,20 @@ impl Message {
             Message::Summary(summary) => {
                 out.put_slice(&[10, u8::from(summary.is_question), summary.ability as u8]);
                 out.put_u64_le(summary.digest);
+                out.put_u64_le(summary.zones);
+                out.put_u64_le(summary.your_pins);
+            }
+            Message::Pins(terms) => {
+                out.put_u8(13);
+                for (key, term) in terms {
+                    out.put_u64_le(*key);
+                    out.put_u32_le(*term);
+                }
+            }
+            Message::Attachment { key, bytes } => {
+                out.put_u8(14);
+                out.put_u64_le(*key);
+                out.put_slice(bytes);
             }
             Message::Buckets { digest, sums } => {
                 out.put_u8(11);
@@ -222,6 +248,10 @@ impl Message {
                 let buckets = u128::from(take_u64(&mut bytes)?) | u128::from(take_u64(&mut bytes)?) << 64;
                 Ok(Message::Keys(BucketKeys { asked, digest, buckets, keys: take_keys(bytes)? }))
             }
+            13 => Ok(Message::Pins(take_pins(bytes)?)),
+            14 => {
+                Ok(Message::Attachment { key: take_u64(&mut bytes)?, bytes: Bytes::copy_from_slice(bytes) })
+            }
             _ => Err(CodecError::Unknown),
         }
     }
@@ -251,7 +281,17 @@ fn take_summary(mut bytes: &[u8]) -> Result<Summary, CodecError> {
         3 => Ability::Retired,
         _ => return Err(CodecError::Malformed),
     };
-    Ok(Summary { is_question, ability, digest: take_u64(&mut bytes)? })
+    let digest = take_u64(&mut bytes)?;
+    let (zones, your_pins) = (take_u64(&mut bytes).unwrap_or(0), take_u64(&mut bytes).unwrap_or(0));
+    Ok(Summary { is_question, ability, digest, zones, your_pins })
+}
+
+fn take_pins(mut bytes: &[u8]) -> Result<Terms, CodecError> {
+    let mut terms = Terms::new();
+    while bytes.has_remaining() && terms.len() < PINS_MAX {
+        terms.insert(take_u64(&mut bytes)?, take_u32(&mut bytes)?);
+    }
+    Ok(terms)
 }
 
 fn take_answer(bytes: &mut &[u8]) -> Result<Answer, CodecError> {
@@ -368,7 +408,15 @@ mod tests {
             Message::Taken(vec![4]),
             Message::Expected(vec!["a".into(), "b".into()]),
             Message::Established,
-            Message::Summary(Summary { is_question: true, ability: Ability::Unable, digest: 8 }),
+            Message::Summary(Summary {
+                is_question: true,
+                ability: Ability::Unable,
+                digest: 8,
+                zones: 9,
+                your_pins: 10,
+            }),
+            Message::Pins(Terms::from([(1, 0), (7, 3)])),
+            Message::Attachment { key: 7, bytes: Bytes::from_static(b"page") },
             Message::Buckets { digest: 8, sums: Box::new(std::array::from_fn(|index| index as u32)) },
             Message::Keys(BucketKeys { asked: 8, digest: 9, buckets: 1 << 100 | 2, keys: vec![1, 2] }),
             Message::Answer(vec![answer(AnswerKind::Saved, Some(copy.clone()))]),

@@ -15,13 +15,13 @@ use super::clock::Clock;
 use super::options::NetworkOptions;
 use super::shared_views::SharedViews;
 use super::simulated::{Delivery, Simulated};
-use super::worker::{Started, Worker};
+use super::worker::{CostOf, STEP, Started, Worker};
 use crate::swim::Everybody;
 use crate::timers::Timers;
 use crate::versions::Versions;
 use crate::{
-    ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase, Rendezvous,
-    Sharder, Swim, SwimConfig, View,
+    Balancer, ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase,
+    Rendezvous, Sharder, Swim, SwimConfig, View,
 };
 
 /// Time that a new node waits for an answer before it becomes active.
@@ -53,7 +53,11 @@ pub struct Network {
     pub(super) newest: BTreeMap<Key, u64>,
     pub(super) state_bytes: u64,
     pub(super) bytes_sent: u64,
+    pub(super) cost: Option<CostOf>,
+    step: Duration,
     keys: Vec<Key>,
+    zones: Vec<(Key, Arc<str>)>,
+    weight: u16,
     /// The versions of the protocol that new nodes speak, and their sharder.
     speaks: Versions,
     sharder: Arc<dyn Sharder>,
@@ -81,6 +85,10 @@ impl Network {
             newest: BTreeMap::new(),
             state_bytes: 0,
             bytes_sent: 0,
+            cost: None,
+            step: STEP,
+            zones: Vec::new(),
+            weight: 100,
             keys: (0..keys).collect(),
             speaks: Versions::SPOKEN,
             sharder: Arc::new(Rendezvous),
@@ -101,6 +109,31 @@ impl Network {
     /// Makes all nodes that are started from now on use this sharder.
     pub fn shard_by(&mut self, sharder: Arc<dyn Sharder>) {
         self.sharder = sharder;
+    }
+
+    /// Makes all nodes that are started from now on work on their keys at this interval, instead of every 50 ms.
+    pub fn work_every(&mut self, interval: Duration) {
+        self.step = interval;
+    }
+
+    /// Sets the cost of one step of work on a key. All nodes that are started from now on have a [`Balancer`].
+    pub fn set_costs(&mut self, cost: impl FnMut(Key) -> f64 + Send + Sync + 'static) {
+        self.cost = Some(Box::new(cost));
+    }
+
+    /// Gives the keys these zones on all nodes that are started from now on.
+    pub fn set_zones(&mut self, zones: impl IntoIterator<Item = (Key, Arc<str>)>) {
+        self.zones = zones.into_iter().collect();
+    }
+
+    /// Gives all nodes that are started from now on this [weight](Member::weight).
+    pub fn set_weight(&mut self, weight: u16) {
+        self.weight = weight;
+    }
+
+    /// Returns a node's balancer, if the keys had [costs](Network::set_costs) when it was started.
+    pub fn balancer(&mut self, name: &str) -> Option<&mut Balancer> {
+        self.nodes.get_mut(&NodeName::from(name))?.balancer.as_mut()
     }
 
     /// Starts a node at a new address and joins it to the running nodes. The node becomes active once it has
@@ -144,7 +177,7 @@ impl Network {
         let skew = i64::from(self.options.clock_skew);
         let clock = Clock::new(self.now, self.rng.random_range(-skew..=skew));
         let node = Node { name: name.clone(), address, incarnation };
-        let me = Member { zone: zone.into(), phase, ..Member::new(node) };
+        let me = Member { zone: zone.into(), phase, weight: self.weight, ..Member::new(node) };
         let config = SwimConfig {
             cluster: "simulated".into(),
             me,
@@ -154,12 +187,13 @@ impl Network {
         };
         let swim = Swim::speaking(self.now, config, self.speaks).expect("the names of tests are short");
         let mut handover = Handover::new(name.clone(), HandoverOptions::default(), self.sharder.clone());
-        handover.set_keys(self.now, self.keys.iter().copied());
+        handover.set_keys_and_zones(self.now, self.keys.iter().copied(), self.zones.iter().cloned());
         let alone_until = Some(if self.nodes.is_empty() { self.now } else { self.now + JOIN_TIMEOUT });
         let node = Simulated {
             swim,
             handover,
-            worker: (!self.keys.is_empty()).then(|| Worker::new(name.clone(), self.now)),
+            balancer: self.cost.is_some().then(|| Balancer::new(self.now, name.clone())),
+            worker: (!self.keys.is_empty()).then(|| Worker::new(name.clone(), self.now, self.step)),
             address,
             incarnation,
             clock,

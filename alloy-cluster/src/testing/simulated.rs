@@ -9,7 +9,7 @@ use rand::RngExt;
 use super::clock::Clock;
 use super::network::{Network, REJOIN_INTERVAL};
 use super::worker::Worker;
-use crate::{ClusterEvent, Handover, NodeName, Phase, Swim};
+use crate::{Balancer, ClusterEvent, Handover, NodeName, Phase, Swim};
 
 /// Longest delay of packets and messages that arrive late.
 const LATE_MAX: Duration = Duration::from_secs(2);
@@ -17,6 +17,8 @@ const LATE_MAX: Duration = Duration::from_secs(2);
 pub(super) struct Simulated {
     pub(super) swim: Swim,
     pub(super) handover: Handover,
+    /// Set if the keys have costs.
+    pub(super) balancer: Option<Balancer>,
     pub(super) worker: Option<Worker>,
     pub(super) address: SocketAddr,
     pub(super) incarnation: u64,
@@ -42,7 +44,11 @@ pub(super) enum Delivery {
 impl Simulated {
     /// Returns the next true time at which the node has something to do.
     fn deadline(&self) -> Instant {
-        let local = [self.swim.poll_deadline(), self.handover.poll_deadline()];
+        let local = [
+            self.swim.poll_deadline(),
+            self.handover.poll_deadline(),
+            self.balancer.as_ref().map(Balancer::poll_deadline),
+        ];
         let local = local.into_iter().flatten().chain(self.worker.as_ref().map(Worker::deadline)).min();
         let deadlines = [local.map(|at| self.clock.global(at)), self.alone_until];
         deadlines.into_iter().flatten().fold(self.rejoin_at, Instant::min)
@@ -86,9 +92,12 @@ impl Network {
         let local = node.clock.local(now);
         node.swim.handle_timeout(local);
         node.handover.handle_timeout(local);
+        if let Some(balancer) = &mut node.balancer {
+            balancer.handle_timeout(local, &mut node.handover);
+        }
         let newest = &mut self.newest;
         if let Some(worker) = &mut node.worker {
-            worker.work(local, &mut node.handover, |key, count| {
+            worker.work(local, &mut node.handover, &mut self.cost, |key, count| {
                 let known = newest.entry(key).or_default();
                 *known = count.max(*known);
             });
@@ -129,6 +138,11 @@ impl Network {
             Delivery::Message { from, is_state: true, bytes, .. } => {
                 node.swim.handle_message(local, &from, &bytes);
             }
+            Delivery::Message { from, bytes, .. } if Balancer::is_message(&bytes) => {
+                if let Some(balancer) = &mut node.balancer {
+                    balancer.handle_message(local, &from, &bytes, &mut node.handover);
+                }
+            }
             Delivery::Message { from, bytes, .. } => node.handover.handle_message(local, &from, &bytes),
         }
         self.drain(&name);
@@ -153,6 +167,9 @@ impl Network {
                 if node.epoch != node.swim.view().epoch() {
                     node.epoch = node.swim.view().epoch();
                     node.handover.set_view(local, node.swim.view().clone());
+                    if let Some(balancer) = &mut node.balancer {
+                        balancer.set_view(local, node.swim.view().clone());
+                    }
                 }
                 let Some(event) = node.handover.poll_event() else { break };
                 let stop_takes = self.rng.random_range(Duration::ZERO..=stop_takes_max);
@@ -172,6 +189,11 @@ impl Network {
             self.send_message(name, to, true, bytes);
         }
         while let Some((to, bytes)) = self.nodes.get_mut(name).and_then(|node| node.handover.poll_message()) {
+            self.send_message(name, to, false, bytes);
+        }
+        while let Some((to, bytes)) =
+            self.nodes.get_mut(name).and_then(|node| node.balancer.as_mut()?.poll_message())
+        {
             self.send_message(name, to, false, bytes);
         }
         self.schedule(name);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use crate::{Event, Handover, Key, NodeName, Origin};
 
-/// Interval at which the count of each key grows.
-const STEP: Duration = Duration::from_millis(50);
+/// The default of the interval at which the count of each key grows.
+pub(super) const STEP: Duration = Duration::from_millis(50);
 
 /// A start of a key on a simulated node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,17 +26,21 @@ pub struct Started {
     pub origin: Origin,
 }
 
+/// Returns the cost of one step of a key.
+pub(super) type CostOf = Box<dyn FnMut(Key) -> f64 + Send + Sync>;
+
 /// The keys on which one node acts.
 pub(super) struct Worker {
     me: NodeName,
     counts: BTreeMap<Key, u64>,
     stopping: BTreeMap<Key, Instant>,
+    step: Duration,
     next_step: Instant,
 }
 
 impl Worker {
-    pub(super) fn new(me: NodeName, now: Instant) -> Self {
-        Worker { me, counts: BTreeMap::new(), stopping: BTreeMap::new(), next_step: now + STEP }
+    pub(super) fn new(me: NodeName, now: Instant, step: Duration) -> Self {
+        Worker { me, counts: BTreeMap::new(), stopping: BTreeMap::new(), step, next_step: now + step }
     }
 
     /// Returns the keys that have started and have not finished stopping.
@@ -50,7 +54,13 @@ impl Worker {
 
     /// Increases the counts, and finishes the keys whose stop is due. Reports every new count to
     /// `wrote`.
-    pub(super) fn work(&mut self, now: Instant, handover: &mut Handover, mut wrote: impl FnMut(Key, u64)) {
+    pub(super) fn work(
+        &mut self,
+        now: Instant,
+        handover: &mut Handover,
+        cost: &mut Option<CostOf>,
+        mut wrote: impl FnMut(Key, u64),
+    ) {
         let due: Vec<Key> = self.stopping.iter().filter(|(_, at)| **at <= now).map(|(key, _)| *key).collect();
         for key in due {
             self.stopping.remove(&key);
@@ -63,11 +73,14 @@ impl Worker {
         if self.next_step > now {
             return;
         }
-        self.next_step = now + STEP;
+        self.next_step = now + self.step;
         for (key, count) in &mut self.counts {
             *count += 1;
             wrote(*key, *count);
             handover.update_state(now, *key, to_state(*count));
+            if let Some(cost) = cost {
+                handover.set_cost(*key, cost(*key), self.step);
+            }
         }
     }
 

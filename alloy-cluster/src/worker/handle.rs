@@ -7,7 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::shared::{Shared, lock};
-use crate::{Group, Handover, HandoverStats, Key, KeyProblem, Version};
+use crate::{Group, Handover, HandoverStats, Key, KeyProblem, MemberLoad, Placement, Version};
 
 /// Changes and watches a [`Worker`](super::Worker) while it runs. It is cheap to clone.
 pub struct WorkerHandle<T = Key> {
@@ -81,6 +81,22 @@ impl<T> WorkerHandle<T> {
             handover.set_keys(now, new.keys().copied());
         });
         *items = Items::Table(new);
+    }
+
+    /// Replaces the preferred zones of the keys; see [`Handover::set_zones`]. Set the zone of a new key before the key.
+    pub fn set_zones<Z: Into<Arc<str>>>(&self, zones: impl IntoIterator<Item = (Key, Z)>) {
+        let zones: Vec<(Key, Arc<str>)> = zones.into_iter().map(|(key, zone)| (key, zone.into())).collect();
+        self.shared.change(|handover, now| handover.set_zones(now, zones));
+    }
+
+    /// Returns the loads of the members: the [costs](super::KeyState::set_cost) of the keys of all their workers.
+    pub fn loads(&self) -> Vec<MemberLoad> {
+        lock(&self.shared.cluster.workers.loads).clone()
+    }
+
+    /// Returns the reasons for the owner of a key.
+    pub fn placement(&self, key: Key) -> Placement {
+        self.shared.with_handover(|handover| handover.placement(key))
     }
 
     /// Returns the item of a key, such as one that a [report](crate::WorkerReport) names.

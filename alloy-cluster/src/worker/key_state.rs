@@ -50,6 +50,17 @@ impl KeyState {
         })
     }
 
+    /// Reports that the key costs `amount` in each `interval`, such as the rows of a poll. If the costs overload a member, a
+    /// few of its keys move to others; see [`Handover::set_cost`](crate::Handover::set_cost).
+    pub fn set_cost(&self, amount: f64, interval: Duration) {
+        self.shared.with_handover(|handover| handover.set_cost(self.key, amount, interval));
+    }
+
+    /// Counts work without an interval, such as the bytes of a stream, in place of [`set_cost`](KeyState::set_cost).
+    pub fn add_cost(&self, amount: f64) {
+        self.shared.with_handover(|handover| handover.add_cost(self.key, amount));
+    }
+
     /// Saves a new state. It does nothing once the key has moved on.
     ///
     /// # Errors

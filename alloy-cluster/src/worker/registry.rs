@@ -14,13 +14,15 @@ use tokio::sync::{Notify, mpsc};
 
 use super::shared::{Shared, lock};
 use crate::{
-    ClusterEvent, Error, Group, Groups, Handover, HandoverDriver, Incoming, Membership, PeerProblem,
+    ClusterEvent, Error, Group, Groups, Handover, HandoverDriver, Incoming, MemberLoad, Membership,
+    PeerProblem,
 };
 
 #[derive(Default)]
 pub(crate) struct Workers {
     inner: Mutex<Inner>,
     changed: Notify,
+    pub(super) loads: Mutex<Vec<MemberLoad>>,
 }
 
 #[derive(Default)]
@@ -184,5 +186,9 @@ impl Groups for Registration {
 
     fn report(&self, event: ClusterEvent) {
         self.shared.cluster.tell(event);
+    }
+
+    fn note_loads(&self, loads: Vec<MemberLoad>) {
+        *lock(&self.workers().loads) = loads;
     }
 }

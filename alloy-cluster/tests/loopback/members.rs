@@ -46,10 +46,22 @@ impl Member {
     }
 
     pub(crate) async fn with_timing(name: &str, join: &[&Member], timing: Timing) -> Member {
+        Member::with_config(name, join, timing, "").await
+    }
+
+    pub(crate) async fn in_zone(name: &str, join: &[&Member], zone: &str) -> Member {
+        Member::with_config(name, join, Timing::patient(), zone).await
+    }
+
+    async fn with_config(name: &str, join: &[&Member], timing: Timing, zone: &str) -> Member {
         let anywhere: SocketAddr = ([127, 0, 0, 1], 0).into();
         let join = join.iter().map(|other| other.cluster.node().address.to_string()).collect();
-        let config =
-            ClusterConfig { join, timing, ..ClusterConfig::new("workers", Node::new(name, anywhere)) };
+        let config = ClusterConfig {
+            join,
+            timing,
+            zone: zone.into(),
+            ..ClusterConfig::new("workers", Node::new(name, anywhere))
+        };
         let (cluster, driver) = bind(config, anywhere, LinkListen::Own).await.expect("free ports");
         let events = Arc::new(Mutex::new(Vec::new()));
         let seen = events.clone();

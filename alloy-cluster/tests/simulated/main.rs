@@ -1,6 +1,8 @@
 //! Clusters on a simulated network in virtual time: no sockets, no sleeps, every run the same for its seed.
 
+mod attachments;
 mod backlogs;
+mod balance;
 mod bounded;
 mod eligibility;
 mod foca_refuted_suspicion;
@@ -14,3 +16,4 @@ mod saved;
 mod sealed;
 mod sharders;
 mod swim;
+mod zones;

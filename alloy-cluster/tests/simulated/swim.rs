@@ -255,7 +255,7 @@ fn members_of_two_versions_are_one_cluster() {
         network.speak(1..=1);
         names.into_iter().for_each(|name| network.start(name));
         network.run_until("all see all", ms(20_000), Network::agrees);
-        for (versions, newest) in [(1..=3, 3), (1..=1, 1)] {
+        for (versions, newest) in [(1..=4, 4), (1..=1, 1)] {
             for (index, name) in names.into_iter().enumerate() {
                 network.leave(name);
                 network.speak(versions.clone());
@@ -300,10 +300,10 @@ fn a_node_without_the_oldest_version_joins() {
 fn nodes_without_a_common_version_are_told_on_both_sides() {
     let mut network = Network::new(NetworkOptions::healthy(1), 0);
     network.start("old");
-    network.speak(4..=5);
+    network.speak(5..=6);
     network.start("new");
     network.run_for(ms(20_000), |_| {});
-    for (name, peer, theirs, ours) in [("old", 2, "4 to 5", "1 to 3"), ("new", 1, "1 to 3", "4 to 5")] {
+    for (name, peer, theirs, ours) in [("old", 2, "5 to 6", "1 to 4"), ("new", 1, "1 to 4", "5 to 6")] {
         assert_eq!(network.view(name).members().len(), 1);
         let expected = format!(
             "10.0.0.{peer}:7946 speaks the versions {theirs} of the protocol, this node the versions {ours} of the \

@@ -44,7 +44,13 @@ pub(crate) struct Chaos {
 impl Chaos {
     /// Creates a cluster of six nodes and waits until it has settled.
     pub(crate) fn settled(seed: u64, options: NetworkOptions) -> Self {
+        Chaos::prepared(seed, options, |_| {})
+    }
+
+    /// Does the same as [`Chaos::settled`], and calls `prepare` before the nodes start.
+    pub(crate) fn prepared(seed: u64, options: NetworkOptions, prepare: impl FnOnce(&mut Network)) -> Self {
         let mut network = Network::new(options, KEYS);
+        prepare(&mut network);
         let names: Vec<String> = (0..NODES).map(|index| format!("node-{index}")).collect();
         for (index, name) in names.iter().enumerate() {
             // Clusters with an odd seed have two zones.
