@@ -283,6 +283,8 @@ components:
         version: { type: string }
         configuration: { type: string, description: The hash of its configuration. }
         configuration_differs: { type: boolean }
+        load: { type: number, nullable: true, description: Samples per second; null if the member has not reported any. }
+        relative_load: { type: number, nullable: true, description: The load divided by the member's even share. }
     Problem:
       type: object
       description: A fault between this node and another one that needs attention.
@@ -339,7 +341,7 @@ components:
             because: { type: array, items: { type: string } }
     Simulation:
       type: object
-      required: [keys, moved, members, flows]
+      required: [keys, moved, members, loads, flows]
       properties:
         keys: { type: integer }
         moved: { type: integer }
@@ -349,6 +351,13 @@ components:
             type: object
             required: [name, before, after]
             properties: { name: { type: string }, before: { type: integer }, after: { type: integer } }
+        loads:
+          type: array
+          description: Samples per second now, right after the change, and in an even distribution after it.
+          items:
+            type: object
+            required: [name, before, after, even]
+            properties: { name: { type: string }, before: { type: number }, after: { type: number }, even: { type: number } }
         flows:
           type: array
           items:

@@ -30,6 +30,7 @@ pub mod run;
 pub mod service_manager;
 
 pub mod tools;
+mod zones;
 
 pub mod components;
 

@@ -85,9 +85,14 @@ async fn serve(mut flags: RunFlags, more: MoreFlags) -> anyhow::Result<ExitCode>
     }
     let _locked = storage::open(&flags.storage)?;
     flags.limit_logs()?;
-    let (cluster, shared_port) = cluster_flags(&flags, &more, address);
+    let (mut cluster, shared_port) = cluster_flags(&flags, &more, address);
+    let zone_labels = crate::zones::set_up(&mut cluster, &more).await?;
     let Joined { ownership, member, links } = ownership::start(&cluster, &hostname, shared_port).await?;
     ownership.set_backlog_wait(more.backlog_wait);
+    ownership.set_zone_labels(zone_labels);
+    if !more.balance {
+        ownership.stop_balancing();
+    }
     ownership.set_storage_probe(crate::outbox::logs_have_room);
 
     // 3. Create the components, and the server that shows them.

@@ -69,7 +69,7 @@ pub(super) struct Agent {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Shows the members with phase, zone, weight and configuration, and recent events.
+    /// Shows the members with phase, zone, weight, load and configuration, and recent events.
     Status,
     /// Shows the owner of each target and file.
     Owners {
@@ -217,16 +217,36 @@ fn cells(object: &Value, names: &[&str]) -> Vec<String> {
     names.iter().map(|name| text(object, name)).collect()
 }
 
+/// Returns a number with this many decimals. The text is empty if the value is no number.
+fn number(value: &Value, decimals: usize) -> String {
+    value.as_f64().map(|number| format!("{number:.decimals$}")).unwrap_or_default()
+}
+
 fn status(answer: &Value) -> anyhow::Result<String> {
     let members = items(answer, "members").iter().map(|member| {
-        let mut row = cells(member, &["name", "address", "phase", "zone", "weight", "version"]);
+        let mut row = cells(member, &["name", "address", "phase", "zone", "weight"]);
+        row.extend([
+            number(&member["load"], 0),
+            number(&member["relative_load"], 2),
+            text(member, "version"),
+        ]);
         let configuration = text(member, "configuration");
         let differs = if member["configuration_differs"] == true { " differs" } else { "" };
         row.push(format!("{}{differs}", configuration.get(..12).unwrap_or(&configuration)));
         row
     });
     let rows: Vec<_> = members.collect();
-    let head = ["member", "address", "phase", "zone", ">weight", "version", "configuration"];
+    let head = [
+        "member",
+        "address",
+        "phase",
+        "zone",
+        ">weight",
+        ">samples/s",
+        ">of share",
+        "version",
+        "configuration",
+    ];
     let (node, epoch, digest) = (text(answer, "node"), text(answer, "epoch"), text(answer, "digest"));
     let mut shown = format!("{}\nas {node} sees it: view {epoch}, {digest}\n", table(&head, &rows));
     for problem in items(answer, "problems") {
@@ -308,9 +328,16 @@ fn explain(answer: &Value) -> anyhow::Result<String> {
 }
 
 fn simulation(answer: &Value) -> anyhow::Result<String> {
-    let members: Vec<_> =
-        items(answer, "members").iter().map(|member| cells(member, &["name", "before", "after"])).collect();
-    let mut shown = table(&["member", ">keys", ">afterwards"], &members);
+    let row = |member: &Value| {
+        let load =
+            items(answer, "loads").iter().find(|load| load["name"] == member["name"]).unwrap_or(&Value::Null);
+        let mut row = cells(member, &["name", "before", "after"]);
+        row.extend(["before", "after", "even"].map(|name| number(&load[name], 0)));
+        row
+    };
+    let members: Vec<_> = items(answer, "members").iter().map(row).collect();
+    let mut shown =
+        table(&["member", ">keys", ">afterwards", ">samples/s", ">afterwards", ">even share"], &members);
     let (keys, moved) = (answer["keys"].as_u64().unwrap_or(0), answer["moved"].as_u64().unwrap_or(0));
     let percent = if keys == 0 { 0.0 } else { moved as f64 * 100.0 / keys as f64 };
     shown += &format!("\n{moved} of {keys} keys would move ({percent:.1} %)\n");

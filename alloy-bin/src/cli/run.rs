@@ -73,6 +73,16 @@ pub(crate) struct MoreFlags {
     /// has priority.
     #[arg(long = "cluster.advertise-interfaces", value_name = "NAMES", value_delimiter = ',')]
     pub(crate) advertise_interfaces: Vec<String>,
+    /// Move a few heavy targets and files if a member has more than its share of the samples and bytes.
+    #[arg(long = "cluster.balance", num_args = 0..=1, default_value_t = true, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub(crate) balance: bool,
+    /// The labels that name the zone of a target, separated by commas. A member with that --cluster.zone scrapes it, if
+    /// there is one.
+    #[arg(long = "cluster.zone-labels", value_name = "LABELS", value_delimiter = ',')]
+    pub(crate) zone_labels: Vec<String>,
+    /// Scrape within zones on Kubernetes: this member and all discovered targets get the zones of their nodes.
+    #[arg(long = "cluster.kubernetes-zones", num_args = 0..=1, default_value_t = false, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
+    pub(crate) kubernetes_zones: bool,
     /// The longest time that newer samples of a series wait for a member that is gone and had older ones.
     #[arg(long = "cluster.backlog-wait", value_name = "DURATION", default_value = "5m", value_parser = duration)]
     pub(crate) backlog_wait: Duration,
@@ -91,6 +101,9 @@ impl Default for MoreFlags {
             ui_path_prefix: PathPrefix::default(),
             previous_storage: None,
             advertise_interfaces: Vec::new(),
+            balance: true,
+            zone_labels: Vec::new(),
+            kubernetes_zones: false,
             backlog_wait: BACKLOG_WAIT,
             leave_timeout: Duration::from_secs(25),
             memory_budget: None,

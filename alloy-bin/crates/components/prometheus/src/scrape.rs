@@ -50,9 +50,12 @@ struct Before {
     common: Common,
     pace: Pace,
     /// The result for each target, so that unchanged targets need no work.
-    made: MadeOf<Result<(Arc<Spec>, Pace), SpecError>>,
+    made: MadeOf<Result<Prepared, SpecError>>,
     ways: HashMap<Pace, Arc<Way>>,
 }
+
+/// A target with its pace and its zone.
+type Prepared = (Arc<Spec>, Pace, Option<Arc<str>>);
 
 impl Scrape {
     /// Applies new arguments. Targets that cannot be scraped are reported and left out; the others
@@ -67,7 +70,8 @@ impl Scrape {
         let made = before.as_ref().filter(is_same).map_or(&none, |before| &before.made);
         let spec = |target: &Target| {
             let pace = Pace::of(target, default).map_err(|reason| SpecError::new(target, reason))?;
-            Ok((Arc::new(Spec::new(target, &common)?), pace))
+            let zone = self.scraper.zone_labels().zone(|name| target.get(name));
+            Ok((Arc::new(Spec::new(target, &common)?), pace, zone))
         };
         let (made, specs) = MadeOf::new(&targets, made, spec);
         let (specs, errors): (Vec<_>, Vec<_>) = specs.into_iter().partition(Result::is_ok);
@@ -86,8 +90,10 @@ impl Scrape {
             }
             None => self.health.ok(),
         }
+        let zones =
+            specs.iter().flatten().filter_map(|(spec, _, zone)| Some((spec.key, zone.clone()?))).collect();
         let specs: HashMap<u64, (Arc<Spec>, Pace)> =
-            specs.into_iter().flatten().map(|(spec, pace)| (spec.key, (spec, pace))).collect();
+            specs.into_iter().flatten().map(|(spec, pace, _)| (spec.key, (spec, pace))).collect();
         let fallback = clustering.falls_back.then_some(default.interval);
         let receivers = self.outlet.fanout(forward_to);
         let ways_before = before.take().map(|before| before.ways).unwrap_or_default();
@@ -105,7 +111,7 @@ impl Scrape {
         let targets =
             specs.into_iter().map(|(key, (spec, pace))| (key, (spec, ways[&pace].clone()))).collect();
         *before = Some(Before { common, pace: default, made, ways });
-        self.scraper.adopt(Plan { targets, receivers, fallback });
+        self.scraper.adopt_with_zones(Plan { targets, receivers, fallback }, zones);
     }
 }
 

@@ -38,7 +38,7 @@ use alloy_formats::telemetry::{
     Collect, Page, Profile, ProfileBatch, ProfileContent, metrics, write_metrics,
 };
 use alloy_http::HttpClient;
-use alloy_ownership::{Keeper, Shard, Sharing, Turn};
+use alloy_ownership::{Keeper, Shard, Sharing, Turn, ZoneLabels};
 use alloy_scraping::{Slots, now_ms};
 use alloy_system::memory::{Budget, Reservation};
 
@@ -54,6 +54,7 @@ pub struct Scrape {
     health: Health,
     shard: Shard,
     sharing: Sharing,
+    zone_labels: ZoneLabels,
     plan: Mutex<Plan>,
     replanned: Notify,
     running: AtomicUsize,
@@ -107,7 +108,8 @@ impl Scrape {
         let made = if before == plan.options { &plan.made } else { &none };
         let excluded = &clustering.excluded_labels;
         let (made, all) = MadeOf::new(&targets, made, |target| {
-            Jobs::new(target, &options, &self.id, excluded).map(Arc::new)
+            let zone = self.zone_labels.zone(|name| target.get(name));
+            Jobs::new(target, &options, &self.id, excluded).map(|jobs| Arc::new(Jobs { zone, ..jobs }))
         });
         plan.made = made;
         let errors: Vec<&String> = all.iter().filter_map(|jobs| jobs.as_ref().err()).collect();
@@ -121,8 +123,9 @@ impl Scrape {
         }
         plan.targets = all.into_iter().flatten().map(|jobs| (jobs.key, jobs)).collect();
         let names = plan.targets.values().map(|jobs| (jobs.key, jobs.name.clone())).collect();
+        let zones = plan.targets.values().filter_map(|jobs| Some((jobs.key, jobs.zone.clone()?))).collect();
         drop(plan);
-        self.shard.set_keys(names);
+        self.shard.set_keys_and_zones(names, zones);
         self.replanned.notify_one();
     }
 
@@ -177,6 +180,7 @@ impl Component for Scrape {
         };
         let scrape = Scrape {
             shard,
+            zone_labels: context.ownership.zone_labels(sharing),
             id: context.id,
             health: context.health,
             sharing,
@@ -245,6 +249,9 @@ async fn follow(jobs: Arc<Jobs>, place: usize, client: HttpClient, shared: Arc<S
         if !shared.keeper.may_act(jobs.key) {
             continue;
         }
+        // The cost of a target is the mean of the reports of its jobs.
+        let bytes = fetched.as_ref().map_or(0, Bytes::len);
+        shared.keeper.note_bytes(jobs.key, bytes * jobs.all.len(), job.interval);
         let result = match fetched {
             Ok(profile) => increased(profile, &mut increase, &mut memory).await,
             Err(error) => Err(error),

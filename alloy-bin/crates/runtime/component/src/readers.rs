@@ -81,6 +81,8 @@ pub struct ReaderMetrics {
     pub unreadable: AtomicU64,
     refused: AtomicU64,
     running: AtomicU64,
+    /// Counts the bytes of each source, by which a cluster balances them.
+    keeper: std::sync::Mutex<Option<Keeper>>,
 }
 
 pub use ReaderMetrics as Figures;
@@ -150,8 +152,10 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         self.troubles.keys().copied().collect()
     }
 
-    /// Tells the keeper when the receivers refuse lines, so that other members can take over the sources.
+    /// Tells the keeper when the receivers refuse lines, so that other members can take over the sources. The keeper
+    /// also gets the bytes of each source.
     pub fn report_refusals_to(&mut self, keeper: Keeper) {
+        *self.figures.keeper.lock().expect("no code panics while holding it") = Some(keeper.clone());
         self.refusals = Some((keeper, self.figures.refused.load(Relaxed)));
     }
 
@@ -303,6 +307,10 @@ impl<P: Send> Reader<P> {
             () = stopped => return false,
         }
         self.figures.lines.fetch_add(batch.len() as u64, Relaxed);
+        if let Some(keeper) = &*self.figures.keeper.lock().expect("no code panics while holding it") {
+            let entries = batch.streams.iter().flat_map(|stream| &stream.entries);
+            keeper.count_bytes(self.key, entries.map(|entry| entry.line.len() as u64).sum());
+        }
         true
     }
 

@@ -9,6 +9,7 @@
 //! | `object.rs` | the metadata of objects, and their URLs |
 //! | `watcher.rs` | list and watch as one endless sequence of changes |
 //! | `store.rs` | the objects of one selection, kept up to date by a watcher |
+//! | `zones.rs` | the zones of nodes |
 //! | `targets/` | objects -> targets, as in Prometheus' discovery |
 //!
 //! Objects are decoded to structs that contain only the fields that are used. Changes in other
@@ -23,6 +24,7 @@ mod object;
 mod store;
 mod targets;
 mod watcher;
+mod zones;
 
 pub use access::Access;
 pub use api::{Api, Lines, Problem};
@@ -34,6 +36,7 @@ pub use targets::{
     Sources, Stores, Wanted, sanitized,
 };
 pub use watcher::{Backoff, Change, Watcher};
+pub use zones::{TARGET_ZONE_LABEL, discover_zones, zone_of_node};
 
 #[cfg(test)]
 mod tests;

@@ -83,6 +83,11 @@ impl Ownership {
         Some(Destination { ownership: self.clone(), core: core.clone(), opening })
     }
 
+    /// Returns true if this member is behind with any endpoint.
+    pub(super) fn has_backlog(&self) -> bool {
+        lock(&self.destinations().by_channel).values().any(|core| lock(&core.backlogs).is_behind())
+    }
+
     /// Handles a message of another member.
     pub(super) fn deliver_backlogs(&self, message: &Incoming) {
         let core = lock(&self.destinations().by_channel).get(&message.channel).cloned();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use alloy_cluster::{KeyStatus, Member, PeerProblem, Phase, View};
+use alloy_cluster::{Handover, KeyStatus, Member, PeerProblem, Phase, Placement, View};
 use serde::Serialize;
 
 use super::history::Change;
@@ -182,7 +182,7 @@ impl Ownership {
     /// Returns the keys that this node knows, with their owners, sorted by component and name.
     pub fn list(&self, filter: &Filter) -> Vec<Owned> {
         let mut list = Vec::new();
-        self.each_key(filter, |core, name, status| list.push(owned(core, name, status)));
+        self.each_key(filter, |core, _, name, status| list.push(owned(core, name, status)));
         list.sort_by(|a, b| a.place().cmp(&b.place()));
         list
     }
@@ -191,7 +191,7 @@ impl Ownership {
     /// name.
     pub fn targets(&self) -> Vec<(Owned, Vec<(String, String)>)> {
         let mut targets = Vec::new();
-        self.each_key(&Filter::default(), |core, name, status| {
+        self.each_key(&Filter::default(), |core, _, name, status| {
             if core.labels.get().is_some() {
                 targets.push((core.component.clone(), status.key, owned(core, name, status)));
             }
@@ -217,15 +217,13 @@ impl Ownership {
     pub fn explain(&self, filter: &Filter) -> Vec<Explanation> {
         let view = self.membership().view();
         let mut explained = Vec::new();
-        self.each_key(filter, |core, name, status| {
-            let mut rank = Vec::new();
-            if core.sharing == Sharing::Clustered {
-                self.sharder().rank(status.key, &view, view.members().len(), &mut rank);
-            }
-            let ranking: Vec<&Member> = rank.iter().map(|index| &view.members()[*index]).collect();
+        self.each_key(filter, |core, handover, name, status| {
+            let placement = handover.placement(status.key);
+            let ranking = placement.ranking.iter().filter(|_| core.sharing == Sharing::Clustered);
+            let ranking: Vec<&Member> = ranking.filter_map(|name| view.member(name)).collect();
             explained.push(Explanation {
                 owned: owned(core, name, status),
-                because: self.reasons(core, status, &view, &ranking),
+                because: Self::reasons(core, status, &placement, &view, &ranking),
                 ranking: ranking
                     .into_iter()
                     .map(|member| Candidate {
@@ -240,7 +238,13 @@ impl Ownership {
         explained
     }
 
-    fn reasons(&self, core: &Core, status: &KeyStatus, view: &View, ranking: &[&Member]) -> Vec<String> {
+    fn reasons(
+        core: &Core,
+        status: &KeyStatus,
+        placement: &Placement,
+        view: &View,
+        ranking: &[&Member],
+    ) -> Vec<String> {
         if core.sharing == Sharing::Alone {
             let component = &core.component;
             return vec![format!(
@@ -253,10 +257,7 @@ impl Ownership {
             ];
         };
         let owner = &first.node.name;
-        let mut because = vec![format!(
-            "{owner} is the first in rank of the {} active members: the rank is drawn from key, name and weight, and is the same on all",
-            ranking.len()
-        )];
+        let mut because = rank_reasons(placement, first, ranking);
         if let [second, ..] = rest {
             let elsewhere = !first.zone.is_empty() && !second.zone.is_empty() && first.zone != second.zone;
             // The next owner is the best of the other members, in any zone. It gets the copy from
@@ -290,7 +291,7 @@ impl Ownership {
 
     /// Calls `take` for each matching key that this node's discovery knows. States of unknown keys
     /// are stored here, too, but are left out.
-    fn each_key(&self, filter: &Filter, mut take: impl FnMut(&Core, &str, &KeyStatus)) {
+    fn each_key(&self, filter: &Filter, mut take: impl FnMut(&Core, &Handover, &str, &KeyStatus)) {
         let shards: Vec<_> = self.shards().values().cloned().collect();
         for core in shards {
             let inner = core.lock();
@@ -298,11 +299,36 @@ impl Ownership {
                 if let Some(name) = inner.names.get(&status.key)
                     && filter.takes(&core.component, name, &status)
                 {
-                    take(&core, name, &status);
+                    take(&core, &inner.handover, name, &status);
                 }
             }
         }
     }
+}
+
+/// Returns the reasons why a member is the first in rank.
+fn rank_reasons(placement: &Placement, first: &Member, ranking: &[&Member]) -> Vec<String> {
+    let owner = &first.node.name;
+    let mut because = Vec::new();
+    let mut among = format!("the {} active members", ranking.len());
+    match &placement.zone {
+        Some(zone) if placement.is_zone_ignored => because.push(format!(
+            "its zone {zone} has no effect, because a member gives the targets other zones or none, or is of an older version"
+        )),
+        Some(zone) if *zone == first.zone => {
+            let count = ranking.iter().filter(|member| member.zone == *zone).count();
+            among = format!("the {count} active members in its zone {zone}");
+        }
+        Some(zone) => because.push(format!("no active member is in its zone {zone}")),
+        None => {}
+    }
+    because.push(match &placement.moved_from {
+        Some(from) => format!("{owner} has taken it to balance the load; otherwise {from} would be the first in rank of {among}"),
+        None => format!(
+            "{owner} is the first in rank of {among}: the rank is drawn from key, name and weight, and is the same on all"
+        ),
+    });
+    because
 }
 
 fn owned(core: &Core, name: &str, status: &KeyStatus) -> Owned {

@@ -9,6 +9,8 @@
 //! | `readiness.rs` | a member waits for its discovery before it takes its share |
 //! | `insight.rs` | the members, the owner of each key, and the reasons, for the API and the user interface |
 //! | `facts.rs` | the last activity and error of each key, which any member can ask for |
+//! | `load.rs` | the costs of keys and the loads of the members |
+//! | `zone_labels.rs` | the labels that name the zone of a target |
 //! | `history.rs` | the latest changes in the cluster |
 //! | `simulation.rs` | which keys would move if members joined or left |
 //! | `intents.rs` | the batches of shared files that are in transit, and their owners: the logic without I/O |
@@ -39,6 +41,7 @@ mod intents;
 mod keys;
 mod last_view;
 mod leaving;
+mod load;
 mod log_shard;
 mod metrics;
 mod periods;
@@ -48,9 +51,10 @@ mod released;
 mod service;
 mod shard;
 mod simulation;
+mod zone_labels;
 
-pub use alloy_cluster::Version;
-pub use alloy_cluster::{Backlog, BacklogStatus};
+pub use alloy_cluster::{ATTACHMENT_BYTES_MAX, Version};
+pub use alloy_cluster::{Backlog, BacklogStatus, MemberLoad};
 pub use backlogs::{BACKLOG_WAIT, Destination};
 pub use capability::{KeyFault, KeyFaultKind};
 pub use cluster::{Joined, Links, start};
@@ -65,7 +69,8 @@ pub use periods::OwnerFence;
 pub use relay::{REQUEST_BYTES_MAX, Recipient, Relay, Route, Undelivered};
 pub use service::{Ownership, Sharing};
 pub use shard::{Keeper, LabelsOf, Origin, Shard, Turn};
-pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, Simulation};
+pub use simulation::{Flow, Newcomer, Plan, PlanError, Share, SimulatedLoad, Simulation};
+pub use zone_labels::ZoneLabels;
 
 // Released names.
 pub use facts::KeyFacts as Known;

@@ -39,7 +39,15 @@ impl Collect for Ownership {
             refused(page, &peers.cluster.refused());
             traffic(page, &peers.cluster.traffic());
             self.faults(page, peers.cluster.clock_offset_ms());
+            let load = self.member_loads().into_iter().find(|load| load.name == *membership.me());
+            let taken: usize = self.shards().values().map(|core| core.lock().handover.pinned()).sum();
             write_metrics! { page,
+                /// The smoothed cost of this node's targets and files, in samples per second.
+                gauge("alloy_cluster_load") = load.as_ref().map(|load| load.per_second),
+                /// This node's load divided by its even share.
+                gauge("alloy_cluster_load_ratio") = load.as_ref().map(|load| load.relative),
+                /// Keys that this node has taken from other members to balance the load.
+                gauge("alloy_cluster_balanced_keys") = taken,
                 /// How many members this node waits for before it takes its share.
                 gauge("cluster_minimum_size") = peers.wanted,
                 /// Events of members that this node has handled, by kind.

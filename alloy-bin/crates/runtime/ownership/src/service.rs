@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use alloy_cluster::{
     Cluster, ClusterEvent, Groups, Handover, HandoverDriver, HandoverOptions, HandoverStats, Hint, Incoming,
-    Member, Membership, Phase, Sharder, View,
+    Member, MemberLoad, Membership, Phase, Sharder, View,
 };
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -20,9 +20,11 @@ use super::facts::{FACTS, Questions};
 use super::history::History;
 use super::intents::IntentStats;
 use super::leaving::Leaving;
+use super::load::{COSTS, Loads};
 use super::log_shard::LOOKUPS;
 use super::relay::{self, RELAY};
 use super::shard::{Core, Shard};
+use super::zone_labels::ZoneLabels;
 use alloy_config::{Body, Decode};
 use alloy_formats::telemetry::Work;
 
@@ -65,6 +67,8 @@ struct Inner {
     history: History,
     questions: Questions,
     diagnosis: Diagnosis,
+    loads: Loads,
+    zone_labels: OnceLock<ZoneLabels>,
     destinations: Destinations,
     leaving: Leaving,
     relays: Mutex<Relays>,
@@ -118,6 +122,8 @@ impl Ownership {
             history: History::default(),
             questions: Questions::default(),
             diagnosis: Diagnosis::default(),
+            loads: Loads::default(),
+            zone_labels: OnceLock::new(),
             destinations: Destinations::default(),
             leaving: Leaving::default(),
             relays: Mutex::default(),
@@ -171,6 +177,16 @@ impl Ownership {
     /// decides when the keys come back. Only the first call counts.
     pub fn set_storage_probe(&self, has_room: fn() -> bool) {
         let _ = self.inner.storage_probe.set(has_room);
+    }
+
+    /// Sets the labels that name the zones of targets. Call it before the first component is built; only the first call counts.
+    pub fn set_zone_labels(&self, labels: ZoneLabels) {
+        let _ = self.inner.zone_labels.set(labels);
+    }
+
+    /// Returns the labels that name the zones of a component's targets.
+    pub fn zone_labels(&self, sharing: Sharing) -> ZoneLabels {
+        self.inner.zone_labels.get().filter(|_| sharing == Sharing::Clustered).cloned().unwrap_or_default()
     }
 
     pub(super) fn has_storage_room(&self) -> bool {
@@ -314,6 +330,10 @@ impl Ownership {
         &self.inner.diagnosis
     }
 
+    pub(super) fn loads(&self) -> &Loads {
+        &self.inner.loads
+    }
+
     pub(super) fn destinations(&self) -> &Destinations {
         &self.inner.destinations
     }
@@ -383,6 +403,8 @@ impl Ownership {
             self.deliver_facts(component, message);
         } else if message.channel == PROBLEMS {
             self.deliver_problems(message);
+        } else if message.channel == COSTS {
+            self.deliver_costs(message);
         } else if message.channel.ends_with(BACKLOGS) {
             self.deliver_backlogs(message);
         } else if let Some(component) = message.channel.strip_suffix(RELAY) {
@@ -440,6 +462,14 @@ impl Groups for Driven<'_> {
 
     fn report(&self, event: ClusterEvent) {
         self.0.history().note(&event);
+    }
+
+    fn may_balance(&self) -> bool {
+        self.0.may_balance()
+    }
+
+    fn note_loads(&self, loads: Vec<MemberLoad>) {
+        self.0.note_loads(loads);
     }
 }
 

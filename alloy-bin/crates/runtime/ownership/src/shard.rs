@@ -263,11 +263,16 @@ impl Shard {
 
     /// Sets all keys of the component in the whole cluster, whoever owns them, with human-readable names.
     pub fn set_keys<N: Into<Arc<str>>>(&self, keys: Vec<(u64, N)>) {
+        self.set_keys_and_zones(keys, Vec::new());
+    }
+
+    /// Does the same as [`Shard::set_keys`], with the zones of those keys that have one.
+    pub fn set_keys_and_zones<N: Into<Arc<str>>>(&self, keys: Vec<(u64, N)>, zones: Vec<(u64, Arc<str>)>) {
         let names = keys.into_iter().map(|(key, name)| (key, name.into()));
         let names: BTreeMap<u64, Arc<str>> = names.collect();
         let keys: Vec<u64> = names.keys().copied().collect();
         self.core.lock().names = names;
-        self.core.change(|handover, now| handover.set_keys(now, keys));
+        self.core.change(|handover, now| handover.set_keys_and_zones(now, keys, zones));
     }
 
     /// Announces that the component keeps states on disk. Call it right after the shard is created. No key starts until
@@ -303,6 +308,14 @@ impl Shard {
         self.core.change(|handover, now| handover.handle_stopped(now, key, state));
     }
 
+    /// Does the same as [`Shard::stopped`], with a continuation of the state that is too long for it. The next owner gets
+    /// both in one piece, unless it is of an older version.
+    pub fn stopped_with_attachment(&self, key: u64, state: Bytes, attachment: Bytes) {
+        self.core.forget_notes(key);
+        self.core
+            .change(|handover, now| handover.handle_stopped_with_attachment(now, key, state, attachment));
+    }
+
     /// Updates the state of a key that runs here, for its successor.
     pub fn update_state(&self, key: u64, state: Bytes) {
         self.keeper().update_state(key, state);
@@ -329,6 +342,12 @@ impl Shard {
 #[derive(Clone)]
 pub struct Keeper {
     pub(super) core: Arc<Core>,
+}
+
+impl std::fmt::Debug for Keeper {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Keeper").field("component", &self.core.component).finish_non_exhaustive()
+    }
 }
 
 impl Keeper {

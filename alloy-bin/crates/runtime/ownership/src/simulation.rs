@@ -1,16 +1,18 @@
 //! A simulation of membership changes: which keys would move if members joined or left. The owners
 //! are computed as in the real cluster, for the keys that this node knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 
-use alloy_cluster::{Member, Node, Phase, View};
+use alloy_cluster::{Key, Member, Node, Phase, StableKey, View};
 use anyhow::Context as _;
 use regex::Regex;
 use serde::Serialize;
 
+use super::insight::shares;
 use super::service::{Ownership, Sharing};
+use super::shard::Core;
 
 /// The membership changes to simulate.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -95,6 +97,20 @@ pub struct Share {
     pub after: usize,
 }
 
+/// The load of one member, in samples per second.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct SimulatedLoad {
+    /// The member's name.
+    pub name: String,
+    /// The load now.
+    pub before: f64,
+    /// The load right after the change, before any key has moved to balance it.
+    pub after: f64,
+    /// The member's even share of the load after the change.
+    pub even: f64,
+}
+
 /// The keys of one component that would move from one member to another.
 #[derive(Debug, Clone, Serialize)]
 pub struct Flow {
@@ -127,9 +143,7 @@ impl Ownership {
         let (mut all, mut moved) = (0, 0);
         let shards: Vec<_> = self.shards().values().cloned().collect();
         for core in shards.iter().filter(|core| core.sharing == Sharing::Clustered) {
-            let keys: Vec<u64> = core.lock().names.keys().copied().collect();
-            let (before, later) = (self.owners(&keys, &now), self.owners(&keys, &after));
-            for (from, to) in before.into_iter().zip(later) {
+            for (_, from, to) in owners(core, &now, &after) {
                 let (old, new) = (name(&now, from), name(&after, to));
                 all += 1;
                 if let Some(old) = old {
@@ -157,12 +171,51 @@ impl Ownership {
         Ok(Simulation { keys: all, moved, members: members.collect(), flows })
     }
 
-    /// Returns the index of each key's owner in the view's list of members.
-    fn owners(&self, keys: &[u64], view: &View) -> Vec<u32> {
-        let (mut owners, mut draws) = (vec![u32::MAX; keys.len()], vec![0; keys.len()]);
-        self.sharder().assign(keys, view, &mut owners, &mut draws);
-        owners
+    /// Computes the loads of the members from the costs of the keys, which their owners are asked for.
+    ///
+    /// # Errors
+    /// The same as for [`Ownership::simulate`].
+    pub async fn simulate_loads(&self, plan: &Plan) -> Result<Vec<SimulatedLoad>, PlanError> {
+        let now = self.membership().view();
+        let after = after(&now, plan)?;
+        let members = now.members().iter().map(|member| member.node.name.clone()).collect();
+        let costs = self.ask_for_costs(members, BTreeSet::new()).await;
+        let mut loads: BTreeMap<&str, SimulatedLoad> = BTreeMap::new();
+        for name in now.members().iter().chain(after.members()).map(|member| member.node.name.as_str()) {
+            loads.insert(name, SimulatedLoad { name: name.to_owned(), before: 0.0, after: 0.0, even: 0.0 });
+        }
+        let mut total = 0.0;
+        let shards: Vec<_> = self.shards().values().cloned().collect();
+        for core in shards.iter().filter(|core| core.sharing == Sharing::Clustered) {
+            let component = Key::of(&*core.component);
+            for (key, from, to) in owners(core, &now, &after) {
+                let Some(cost) = costs.get(&(component, key)) else { continue };
+                total += cost;
+                if let Some(load) = name(&now, from).and_then(|name| loads.get_mut(name)) {
+                    load.before += cost;
+                }
+                if let Some(load) = name(&after, to).and_then(|name| loads.get_mut(name)) {
+                    load.after += cost;
+                }
+            }
+        }
+        let active = || after.members().iter().filter(|member| member.phase == Phase::Active);
+        let all_shares: f64 = active().map(shares).sum();
+        for member in active() {
+            loads
+                .entry(member.node.name.as_str())
+                .and_modify(|load| load.even = total * shares(member) / all_shares);
+        }
+        Ok(loads.into_values().collect())
     }
+}
+
+/// Returns each key of a component with its owners in two views, as indexes in their lists of members.
+fn owners(core: &Core, now: &View, after: &View) -> impl Iterator<Item = (u64, u32, u32)> + use<> {
+    let inner = core.lock();
+    let keys: Vec<u64> = inner.names.keys().copied().collect();
+    let [before, later] = [now, after].map(|view| inner.handover.owners_under(view, &keys));
+    keys.into_iter().zip(before).zip(later).map(|((key, from), to)| (key, from, to))
 }
 
 fn name(view: &View, index: u32) -> Option<&str> {

@@ -26,12 +26,13 @@ use crate::{Before, Ended, Fetcher, Outcome, ScrapeMetrics, Series, Settings, Sl
 use alloy_component::{ConsumeError, Context, Fanout, Removal};
 use alloy_formats::telemetry::{Page, SampleBatch, write_metrics};
 use alloy_http::HttpClient;
-use alloy_ownership::{Fact, Shard, Sharing, Turn};
+use alloy_ownership::{Fact, Shard, Sharing, Turn, ZoneLabels};
 
 /// The targets of one component.
 pub struct Scraper {
     id: Arc<str>,
     sharing: Sharing,
+    zone_labels: ZoneLabels,
     slots: Arc<SlotFile>,
     shard: Shard,
     metrics: Arc<ScrapeMetrics>,
@@ -103,6 +104,7 @@ impl Scraper {
             id: context.id.clone(),
             slots: open_slots(&context.storage)?,
             sharing,
+            zone_labels: context.ownership.zone_labels(sharing),
             metrics: Arc::default(),
             plan,
             replanned: Notify::new(),
@@ -121,13 +123,23 @@ impl Scraper {
 
     /// Replaces the targets. Targets that remain keep their connections and slots.
     pub fn adopt(&self, plan: Plan) {
+        self.adopt_with_zones(plan, Vec::new());
+    }
+
+    /// Returns the labels that name the zones of the targets.
+    pub fn zone_labels(&self) -> &ZoneLabels {
+        &self.zone_labels
+    }
+
+    /// Does the same as [`Scraper::adopt`], with the zones of those targets that have one.
+    pub fn adopt_with_zones(&self, plan: Plan, zones: Vec<(u64, Arc<str>)>) {
         let begin = Instant::now();
         let names: Vec<_> = plan.targets.values().map(|(spec, _)| (spec.key, spec.name.clone())).collect();
         self.last_slots().retain(|key, _| plan.targets.contains_key(key));
         // The plan is replaced first: a target that has to stop uses it to decide whether it is
         // removed or only moves to another member.
         *self.plan.lock().expect("no code panics while holding it") = Arc::new(plan);
-        self.shard.set_keys(names);
+        self.shard.set_keys_and_zones(names, zones);
         self.replanned.notify_one();
         self.metrics.sync(begin.elapsed());
     }
@@ -251,10 +263,12 @@ impl Scraper {
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
         let failures = plan.fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
+        let (interval, own_series) = (way.settings.interval, way.settings.own_series().count());
         let taken = move |slot_ms: i64,
                           Outcome { error, duration, samples }: Outcome,
                           refusal: Option<ConsumeError>| {
             keep.update_state(key, encode(slot_ms, &[]));
+            keep.note_samples(key, samples + own_series, interval);
             if refusal.is_some() {
                 keep.report_refusal();
             } else if let Some(failures) = &failures {
@@ -315,8 +329,18 @@ impl Scraper {
         {
             self.last_slots().insert(key, slot_ms);
         }
-        let state = ended.and_then(|ended| Some((ended.last_slot_ms?, ended.series().unwrap_or_default())));
-        self.shard.stopped(key, state.map(|(slot_ms, series)| encode(slot_ms, &series)));
+        let Some((slot_ms, ended)) = ended.and_then(|ended| Some((ended.last_slot_ms?, ended))) else {
+            return self.shard.stopped(key, None);
+        };
+        let series = ended.series();
+        let moves = self.sharing == Sharing::Clustered && self.current().targets.contains_key(&key);
+        if series.is_none()
+            && moves
+            && let Some(series) = ended.long_series()
+        {
+            return self.shard.stopped_with_attachment(key, encode(slot_ms, &[]), series.into());
+        }
+        self.shard.stopped(key, Some(encode(slot_ms, &series.unwrap_or_default())));
     }
 
     fn forget_slot(&self, key: u64) {

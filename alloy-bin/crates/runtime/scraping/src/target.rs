@@ -103,6 +103,12 @@ impl Ended {
         self.life.staleness.hand_over(SERIES_BYTES_MAX)
     }
 
+    /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
+    pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
+        // Two bytes tell the format.
+        self.life.staleness.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+    }
+
     /// Creates staleness markers for all series of a target that is removed permanently.
     pub fn farewell(&mut self) -> SampleBatch {
         self.life.farewell(self.ended_ms)

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::routes::State;
 use alloy_ownership::{
-    Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem,
+    Change, Explanation, Filter, KeyFacts, Newcomer, Owned, Peer, Plan, PlanError, Problem, SimulatedLoad,
+    Simulation,
 };
 
 pub(super) fn routes() -> Router<Arc<State>> {
@@ -69,13 +70,32 @@ impl Seen {
 struct Members {
     #[serde(flatten)]
     seen: Seen,
-    members: Vec<Peer>,
+    members: Vec<LoadedPeer>,
     problems: Vec<Problem>,
     changes: Vec<Change>,
 }
 
+/// A member with its load in samples per second, and with that load divided by its even share.
+#[derive(Serialize)]
+struct LoadedPeer {
+    #[serde(flatten)]
+    peer: Peer,
+    load: Option<f64>,
+    relative_load: Option<f64>,
+}
+
 async fn members(Extract(state): Extract<Arc<State>>) -> Response {
-    let (members, problems) = (state.ownership.peers(), state.ownership.problems());
+    let loads = state.ownership.member_loads();
+    let loaded = |peer: Peer| {
+        let load = loads.iter().find(|load| load.name.as_str() == peer.name);
+        LoadedPeer {
+            peer,
+            load: load.map(|load| load.per_second),
+            relative_load: load.map(|load| load.relative),
+        }
+    };
+    let members = state.ownership.peers().into_iter().map(loaded).collect();
+    let problems = state.ownership.problems();
     let changes = state.ownership.changes();
     Json(Members { seen: Seen::of(&state), members, problems, changes }).into_response()
 }
@@ -125,7 +145,10 @@ const FACTS_MAX: u32 = 1000;
 async fn ownership(Extract(state): Extract<Arc<State>>, Query(which): Query<Which>) -> Response {
     let Which { component, owner, search, key, facts, failing, offset, limit } = which;
     let filter = Filter { component, owner, search, key };
-    let explained = filter.key.is_some().then(|| state.ownership.explain(&filter));
+    let explained = match filter.key {
+        Some(_) => Some(state.ownership.explain_with_costs(&filter).await),
+        None => None,
+    };
     let keys = state.ownership.list(&filter);
     if failing {
         let mut keys = state.ownership.know(keys).await;
@@ -154,6 +177,13 @@ struct Changes {
     kill: String,
 }
 
+#[derive(Serialize)]
+struct Simulated {
+    #[serde(flatten)]
+    keys: Simulation,
+    loads: Vec<SimulatedLoad>,
+}
+
 async fn simulation(Extract(state): Extract<Arc<State>>, Query(changes): Query<Changes>) -> Response {
     let list = |names: &str| -> Vec<String> {
         names.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
@@ -166,7 +196,9 @@ async fn simulation(Extract(state): Extract<Arc<State>>, Query(changes): Query<C
         Ok(join) => join,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
     };
-    match state.ownership.simulate(&Plan { join, leave: list(&changes.leave), kill: list(&changes.kill) }) {
+    let plan = Plan { join, leave: list(&changes.leave), kill: list(&changes.kill) };
+    let loads = state.ownership.simulate_loads(&plan).await;
+    match loads.and_then(|loads| Ok(Simulated { keys: state.ownership.simulate(&plan)?, loads })) {
         Ok(simulation) => Json(simulation).into_response(),
         Err(error @ PlanError::Unknown(..)) => refused(StatusCode::NOT_FOUND, &error),
         Err(error @ PlanError::Known(_)) => refused(StatusCode::CONFLICT, &error),

@@ -229,6 +229,9 @@ impl Reader {
     /// Offers the chunk until the receivers accept it. Gives up only if the reader has to stop
     /// while the receivers have no room.
     async fn deliver(&self, tail: &Tail, chunk: Chunk, taken: Taken) -> bool {
+        if let Some(keeper) = &self.shared.keeper {
+            keeper.count_bytes(self.key, chunk.to.saturating_sub(chunk.from));
+        }
         let origin = self.origin(tail, &chunk);
         let batch = LogBatch { origin, ..batch(self.key, self.labels_at(chunk.base_ns), chunk) };
         let said = AtomicBool::new(false);

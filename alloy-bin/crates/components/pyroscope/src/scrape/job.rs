@@ -1,5 +1,6 @@
 //! The profiles of a target: one job for each type, with its URL and its labels.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
@@ -28,6 +29,7 @@ pub(super) struct Jobs {
     pub(super) key: u64,
     /// The address, for users.
     pub(super) name: String,
+    pub(super) zone: Option<Arc<str>>,
     pub(super) all: Vec<Job>,
 }
 
@@ -54,7 +56,8 @@ impl Jobs {
         job: &str,
         excluded: &[String],
     ) -> Result<Self, String> {
-        let mut jobs = Jobs { key: target.key_without(excluded), name: String::new(), all: Vec::new() };
+        let mut jobs =
+            Jobs { key: target.key_without(excluded), name: String::new(), zone: None, all: Vec::new() };
         for profile in &options.types {
             let mut target = target.clone();
             let params = options.params.iter().filter_map(|(name, values)| Some((name, values.first()?)));

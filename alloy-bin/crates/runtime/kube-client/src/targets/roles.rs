@@ -3,6 +3,7 @@
 use super::labels::{Labels, sanitized};
 use super::objects::{Container, ContainerPort, ContainerStatus, Ingress, Node, Pod, Service};
 use super::sources::Sources;
+use crate::zones::{TARGET_ZONE_LABEL, discovers_zones, zone};
 use alloy_component::Target;
 use alloy_go_compat::address::join_host_port;
 
@@ -46,7 +47,12 @@ impl Sources {
 
     /// Returns one target for the node's kubelet.
     pub fn node(&self, node: &Node) -> Vec<Target> {
-        kubelet(node).into_iter().collect()
+        let mut target = kubelet(node);
+        if let (Some(target), Some(zone)) = (&mut target, zone(&node.metadata).filter(|_| discovers_zones()))
+        {
+            target.0.insert(TARGET_ZONE_LABEL.to_owned(), zone.to_owned());
+        }
+        target.into_iter().collect()
     }
 
     /// Returns one target for each port, with the service's name as host.
@@ -105,8 +111,12 @@ impl Sources {
         }
     }
 
-    /// Adds the labels with the node's metadata, if they are wanted.
+    /// Adds the labels with the node's zone and metadata, if they are wanted.
     pub(super) fn attach_node(&self, labels: &mut Labels, name: &str) {
+        if let Some(node) = self.zones.get("", name) {
+            labels
+                .set_plain(TARGET_ZONE_LABEL.to_owned(), zone(&node.metadata).unwrap_or_default().to_owned());
+        }
         if let Some(node) =
             Some(name).filter(|_| self.wanted.attach.node).and_then(|name| self.nodes.get("", name))
         {

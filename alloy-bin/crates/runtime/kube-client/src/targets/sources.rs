@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::objects::{EndpointSlice, Endpoints, Ingress, Namespace, Node, Pod, Service};
 use super::wanted::{Role, Wanted};
+use crate::zones::discovers_zones;
 use crate::{Api, Object, Selection, Store, Tally};
 use alloy_component::Target;
 
@@ -25,6 +26,8 @@ pub struct Sources {
     pub pods: Stores<Pod>,
     /// The nodes.
     pub nodes: Stores<Node>,
+    /// The nodes, if the zones of targets are wanted.
+    pub(super) zones: Stores<Node>,
     pub(super) namespaces: Stores<Namespace>,
     /// The services.
     pub services: Stores<Service>,
@@ -57,6 +60,7 @@ impl Sources {
             slices: plan.stores(Role::EndpointSlice, is_slices),
             ingresses: plan.stores(Role::Ingress, role == Role::Ingress),
             nodes: plan.of_cluster(Role::Node, role == Role::Node || attach.node && has_node),
+            zones: plan.of_cluster(Role::Node, discovers_zones() && has_node),
             namespaces: match attach.namespace && role != Role::Node {
                 true => Stores(vec![api.store(Selection::default())]),
                 false => Stores(Vec::new()),
@@ -71,6 +75,8 @@ impl Sources {
     pub fn are_complete(&self) -> bool {
         self.pods.are_complete()
             && self.nodes.are_complete()
+            // Targets without zones are better than none.
+            && self.zones.0.iter().all(|store| store.is_complete() || store.trouble().is_some())
             && self.namespaces.are_complete()
             && self.services.are_complete()
             && self.endpoints.are_complete()
@@ -83,6 +89,7 @@ impl Sources {
         let mut troubles = Vec::new();
         self.pods.troubles(&mut troubles);
         self.nodes.troubles(&mut troubles);
+        self.zones.troubles(&mut troubles);
         self.namespaces.troubles(&mut troubles);
         self.services.troubles(&mut troubles);
         self.endpoints.troubles(&mut troubles);
@@ -95,7 +102,7 @@ impl Sources {
     /// Returns a number that changes whenever the labels of targets may change because of other
     /// objects than their own.
     pub fn others(&self) -> u64 {
-        let mut others = self.namespaces.generation();
+        let mut others = self.namespaces.generation() + self.zones.generation();
         match self.wanted.role {
             Role::Endpoints | Role::EndpointSlice => {
                 others += self.pods.generation() + self.services.generation() + self.nodes.generation();
@@ -154,7 +161,8 @@ impl Sources {
     pub fn number(&self) -> u64 {
         let own = self.endpoints.generation() + self.slices.generation() + self.ingresses.generation();
         let shared = self.pods.generation() + self.nodes.generation() + self.services.generation();
-        (own + shared + self.namespaces.generation()).wrapping_add(self.number << 32)
+        (own + shared + self.zones.generation() + self.namespaces.generation())
+            .wrapping_add(self.number << 32)
     }
 
     /// Returns the counters for the changes of objects, by role.

@@ -27,6 +27,19 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         .iter()
         .map(|peer| (peer.name.clone(), of(&peer.name), keys as f64 * peer.weight / all))
         .collect();
+    let loads = state.ownership.member_loads();
+    let load_of = |name: &str| loads.iter().find(|load| load.name.as_str() == name);
+    let total: f64 = loads.iter().map(|load| load.per_second).sum();
+    let load_bars: Vec<_> = active
+        .iter()
+        .filter_map(|peer| {
+            Some((
+                peer.name.clone(),
+                load_of(&peer.name)?.per_second.round() as usize,
+                total * peer.weight / all,
+            ))
+        })
+        .collect();
     let changes = state.ownership.changes();
     let class = |is_bad: bool| if is_bad { "bad" } else { "" };
     let body = html! {
@@ -43,6 +56,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
             table {
                 thead { tr {
                     th scope="col" { "Name" } th scope="col" { "Phase" } th scope="col" .number { "Targets and files" }
+                    th scope="col" .number { "Samples/s" } th scope="col" .number { "Of its share" }
                     th scope="col" { "Zone" } th scope="col" .number { "Weight" } th scope="col" { "Address" }
                     th scope="col" { "Version" } th scope="col" { "Configuration" }
                 } }
@@ -52,6 +66,8 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
                             td { (peer.name) @if peer.is_self { " " span .faint { "(this one)" } } }
                             td { (state_word(peer.phase, if peer.phase == "active" { "good" } else { "warn" })) }
                             td .number { a href={ "/ownership?owner=" (alloy_http::escape(&peer.name)) } { (of(&peer.name)) } }
+                            td .number { @if let Some(load) = load_of(&peer.name) { (format!("{:.0}", load.per_second)) } }
+                            td .number { @if let Some(load) = load_of(&peer.name) { (format!("{:.2}", load.relative)) } }
                             td { (peer.zone) }
                             td .number { (peer.weight) }
                             td .mono { (peer.address) }
@@ -65,7 +81,11 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
         }
         h2 { "Balance" }
         @if keys == 0 { p .faint { "Nothing is shared: no component has clustering enabled, or discovery has found nothing yet." } }
-        @else { (drawing::bars(&bars)) }
+        @else if total > 0.0 {
+            p { "Load in samples per second; 200 bytes of logs or profiles count as one sample." }
+            (drawing::bars("Load", &load_bars))
+        }
+        @else { (drawing::bars("Keys", &bars)) }
         h2 { "Recent events" }
         @if changes.is_empty() { p .faint { "Nothing has happened since this agent started." } }
         @else {

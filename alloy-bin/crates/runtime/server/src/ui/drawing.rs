@@ -8,15 +8,15 @@ const WIDTH: usize = 540;
 const ROW: usize = 26;
 const NAME: usize = 130;
 
-/// Draws a bar for each name with its number of keys, and a mark for the number in an even distribution.
-pub(super) fn bars(rows: &[(String, usize, f64)]) -> Markup {
+/// Draws a bar for each name with its number of `what`, and a mark for the number in an even distribution.
+pub(super) fn bars(what: &str, rows: &[(String, usize, f64)]) -> Markup {
     let most = rows.iter().map(|(_, keys, even)| (*keys as f64).max(*even)).fold(1.0, f64::max);
     let rail = WIDTH - NAME - 70;
     let x = |figure: f64| NAME + (figure / most * rail as f64) as usize;
     let description: Vec<String> = rows.iter().map(|(name, keys, _)| format!("{name} {keys}")).collect();
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (rows.len() * ROW) } width=(WIDTH) role="img"
-            aria-label={ "Keys of each active member: " (description.join(", ")) } {
+            aria-label={ (what) " of each active member: " (description.join(", ")) } {
             @for (index, (name, keys, even)) in rows.iter().enumerate() {
                 text x="0" y=(index * ROW + 18) { (shortened(name, 18)) }
                 rect .rail x=(NAME) y=(index * ROW + 4) width=(rail) height=(ROW - 8) {}

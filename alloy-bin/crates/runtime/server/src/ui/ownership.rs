@@ -112,7 +112,7 @@ fn health(here: &str, fact: Option<&Fact>) -> Markup {
 
 pub(super) async fn explained(Extract(state): Extract<Arc<State>>, Path(key): Path<String>) -> Response {
     let filter = Filter { key: Some(key.clone()), ..Filter::default() };
-    let explanations = state.ownership.explain(&filter);
+    let explanations = state.ownership.explain_with_costs(&filter).await;
     if explanations.is_empty() {
         return nothing(
             &state,

@@ -145,10 +145,10 @@ impl<M: Monitors> Operator<M> {
             return false;
         }
         state.has_begun = true;
-        let has_changed = state.find();
+        let has_changed = state.find(self.scraper.zone_labels());
         self.show(state);
         if has_changed {
-            self.scraper.adopt(state.plan());
+            self.scraper.adopt_with_zones(state.plan(), state.zones());
         }
         if is_known {
             self.health.discovered(REFRESH_INTERVAL);

@@ -2,6 +2,7 @@
 //! scraped.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Map, Value as Json};
@@ -15,6 +16,7 @@ use super::secrets::Secrets;
 use super::{generate, probe, scrape_config};
 use alloy_component::Target;
 use alloy_config::{Body, Decode, decode_foreign};
+use alloy_ownership::ZoneLabels;
 use alloy_relabel::{LabelSet, Rules};
 use alloy_scraping::scraper::{Options, Pace, duration};
 use alloy_scraping::{SeriesRules, Spec};
@@ -39,7 +41,7 @@ pub(super) struct Made {
 }
 
 /// A target with its scrape interval and timeout.
-pub(super) type PacedTarget = (Spec, Pace);
+pub(super) type PacedTarget = (Spec, Pace, Option<Arc<str>>);
 
 /// Settings that have different names in Prometheus and in `prometheus.scrape`.
 const RENAMED: [(&str, &str); 2] = [
@@ -218,6 +220,7 @@ impl Job {
         first: &Rules,
         found: Vec<Target>,
         excluded_labels: &[String],
+        zone_labels: &ZoneLabels,
     ) -> (HashMap<u64, PacedTarget>, Vec<String>) {
         let mut common = self.options.common(&self.name, excluded_labels);
         let pace = self.options.pace();
@@ -247,7 +250,10 @@ impl Job {
             let own = |(name, value): (std::borrow::Cow<'_, str>, std::borrow::Cow<'_, str>)| {
                 (!name.starts_with("__meta_")).then(|| (name.into_owned(), value.into_owned()))
             };
-            let mut target = Target(set.into_pairs().into_iter().filter_map(own).collect());
+            let pairs = set.into_pairs();
+            let zone = zone_labels
+                .zone(|wanted| pairs.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value));
+            let mut target = Target(pairs.into_iter().filter_map(own).collect());
             // The parameter is not part of the target's key, unless a rule has changed it.
             for (name, values) in self.options.params.iter().filter(|(_, values)| values.len() > 1) {
                 let label = format!("__param_{name}");
@@ -258,7 +264,7 @@ impl Job {
             let spec = Spec::new(&target, &common).map_err(|error| error.to_string());
             match Pace::of(&target, pace).and_then(|pace| Ok((spec?, pace))) {
                 Ok((spec, pace)) => {
-                    targets.insert(spec.key, (spec, pace));
+                    targets.insert(spec.key, (spec, pace, zone));
                 }
                 Err(problem) => problems.push(problem),
             }

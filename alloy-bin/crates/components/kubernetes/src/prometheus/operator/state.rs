@@ -13,6 +13,7 @@ use super::secrets::Secrets;
 use alloy_component::Fanout;
 use alloy_formats::telemetry::SampleBatch;
 use alloy_kube_client::{Api, Selection, Store};
+use alloy_ownership::ZoneLabels;
 use alloy_scraping::Spec;
 use alloy_scraping::scraper::{Pace, Plan, Way};
 
@@ -52,6 +53,7 @@ struct JobResult {
     /// If they are unchanged, so are the targets.
     made_of: (u64, u64),
     targets: HashMap<u64, (Arc<Spec>, Arc<Way>)>,
+    zones: Vec<(u64, Arc<str>)>,
     ways: HashMap<Pace, Arc<Way>>,
     problem: Option<String>,
 }
@@ -137,14 +139,14 @@ impl<M: Monitors> State<M> {
     }
 
     /// Updates the targets of jobs if anything has changed. Returns true if it has.
-    pub(super) fn find(&mut self) -> bool {
+    pub(super) fn find(&mut self, zone_labels: &ZoneLabels) -> bool {
         let mut before = std::mem::take(&mut self.found);
         let mut found = HashMap::with_capacity(before.len());
         let mut has_changed = false;
         for jobs in self.made.values() {
             for job in &jobs.made.jobs {
                 let old = before.remove(&job.name);
-                let (now, is_other) = self.find_one(job, jobs, old);
+                let (now, is_other) = self.find_one(job, jobs, old, zone_labels);
                 has_changed |= is_other;
                 found.extend(now.map(|now| (job.name.clone(), now)));
             }
@@ -164,17 +166,24 @@ impl<M: Monitors> State<M> {
     }
 
     /// Returns the result of a job, and true if it differs from the previous one.
-    fn find_one(&self, job: &Job, jobs: &Jobs<M>, old: Option<JobResult>) -> (Option<JobResult>, bool) {
+    fn find_one(
+        &self,
+        job: &Job,
+        jobs: &Jobs<M>,
+        old: Option<JobResult>,
+        zone_labels: &ZoneLabels,
+    ) -> (Option<JobResult>, bool) {
         let Some((number, targets)) = self.places.find(&job.finding) else { return (old, false) };
         let made_of = (jobs.number, number);
         if old.as_ref().is_some_and(|old| old.made_of == made_of) {
             return (old, false);
         }
         let Arguments { rules, clustering, .. } = &*self.arguments;
-        let (targets, problems) = job.targets(rules, targets(), &clustering.excluded_labels);
+        let (targets, problems) = job.targets(rules, targets(), &clustering.excluded_labels, zone_labels);
+        let zones = targets.iter().filter_map(|(key, (_, _, zone))| Some((*key, zone.clone()?))).collect();
         let count = targets.len();
         let mut ways = HashMap::new();
-        let targets = targets.into_iter().map(|(key, (spec, pace))| {
+        let targets = targets.into_iter().map(|(key, (spec, pace, _))| {
             let way = ways.entry(pace).or_insert_with(|| {
                 let before = old.as_ref().and_then(|old| old.ways.get(&pace));
                 let settings = job.options.settings_for(count, pace);
@@ -187,7 +196,7 @@ impl<M: Monitors> State<M> {
             format!("{}: {} targets cannot be scraped; the first: {first}", job.name, problems.len())
         });
         let namespace = jobs.monitor.metadata.namespace.clone();
-        (Some(JobResult { namespace, made_of, targets, ways, problem }), true)
+        (Some(JobResult { namespace, made_of, targets, zones, ways, problem }), true)
     }
 
     /// Returns the plan with all targets.
@@ -200,6 +209,11 @@ impl<M: Monitors> State<M> {
             receivers: self.receivers.clone(),
             fallback: falls_back.then(|| self.arguments.interval()),
         }
+    }
+
+    /// Returns the zones of the targets that have one.
+    pub(super) fn zones(&self) -> Vec<(u64, Arc<str>)> {
+        self.found.values().flat_map(|found| &found.zones).cloned().collect()
     }
 
     /// Returns the problems of monitors and of the targets that they select.

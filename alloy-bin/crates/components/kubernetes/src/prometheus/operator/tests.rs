@@ -186,10 +186,10 @@ fn targets<M: Monitors>(spec: Json) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for job in &made.jobs {
         let Finding::Listed(targets) = &job.finding else { panic!("the targets are listed") };
-        let (targets, problems) = job.targets(&Rules::default(), targets.clone(), &[]);
+        let (targets, problems) = job.targets(&Rules::default(), targets.clone(), &[], &Default::default());
         assert_eq!(problems, [""; 0]);
         found.extend(
-            targets.into_values().map(|(spec, _)| (spec.name.to_string(), format!("{:?}", spec.labels))),
+            targets.into_values().map(|(spec, ..)| (spec.name.to_string(), format!("{:?}", spec.labels))),
         );
     }
     found.sort();
@@ -290,12 +290,12 @@ fn targets_are_made_as_prometheus_makes_them() {
         fields.insert("forward_to".to_owned(), json!([]));
         decode_foreign::<super::arguments::Arguments<ServiceMonitors>>(&fields, &[]).unwrap().rules
     };
-    let (targets, problems) = job.targets(&rules, found.to_vec(), &[]);
+    let (targets, problems) = job.targets(&rules, found.to_vec(), &[], &Default::default());
     assert_eq!(problems.len(), 1, "{problems:?}");
-    let mut paces: Vec<u64> = targets.values().map(|(_, pace)| pace.interval.as_secs()).collect();
+    let mut paces: Vec<u64> = targets.values().map(|(_, pace, _)| pace.interval.as_secs()).collect();
     paces.sort_unstable();
     assert_eq!(paces, [30, 60]);
-    let (spec, _) = targets.values().find(|(_, pace)| pace.interval.as_secs() == 30).unwrap();
+    let (spec, ..) = targets.values().find(|(_, pace, _)| pace.interval.as_secs() == 30).unwrap();
     assert_eq!(&*spec.name, "http://10.0.0.1:80/m?a=1&a=2&b=3");
     let expected = [
         ("copy", "component"),
