@@ -54,6 +54,8 @@ alloy:
     name: ""
     # -- The name of the TCP port of the headless Service.
     portName: http
+    # -- Scrape each target from a pod in its own zone, while there is one. Pods and targets get the zones of their nodes.
+    zoneAware: false
     # -- The pod's label that contains its failure domain. Kubernetes sets the default label from 1.35 on.
     zoneLabel: topology.kubernetes.io/zone
     keysSecret:

@@ -10,6 +10,12 @@
 {{- if and (kindIs "map" $alloy.controller) $alloy.controller.volumeClaimTemplates (not $controller.volumeClaimTemplates) (not $alloy.alloy) -}}
   {{- fail "alloy.controller has no effect, so no claim would hold the write-ahead logs: use controller. Write it beside `alloy:` and not below it:\n\nalloy:\n  clustering:\n    enabled: true\ncontroller:\n  type: statefulset\n  volumeClaimTemplates: ..." -}}
 {{- end -}}
+{{- if and $alloy.clustering.zoneAware (not $alloy.clustering.enabled) -}}
+  {{- fail "alloy.clustering.zoneAware needs alloy.clustering.enabled: without a cluster, each pod scrapes all its targets" -}}
+{{- end -}}
+{{- if and $alloy.clustering.zoneAware .Values.rbac.create .Values.rbac.namespaces -}}
+  {{- fail "alloy.clustering.zoneAware reads the nodes, which the Roles of rbac.namespaces cannot allow: remove one of the two, or set rbac.create=false and bind a role of your own" -}}
+{{- end -}}
 {{- if and (eq $type "daemonset") $budget.enabled -}}
   {{- fail "controller.podDisruptionBudget needs controller.type=statefulset or deployment: draining a node does not evict a DaemonSet's pod" -}}
 {{- end -}}

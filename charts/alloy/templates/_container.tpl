@@ -92,6 +92,10 @@
     fieldRef:
       fieldPath: metadata.labels['{{ .Values.alloy.clustering.zoneLabel }}']
 {{- end }}
+{{- if .Values.alloy.clustering.zoneAware }}
+- name: ALLOY_CLUSTER_KUBERNETES_ZONES
+  value: "true"
+{{- end }}
 {{- if .Values.alloy.clustering.enabled }}
 {{- /* The rest of the grace period is for a preStop hook, the last sync, and leaving the cluster. */}}
 {{- $grace := .Values.controller.terminationGracePeriodSeconds | default 90 | int }}

@@ -76,6 +76,9 @@ cannot see the whole configuration, or a sidecar shares the account, it has what
 {{- range $name := list "secret" "configmap" -}}
   {{- if hasKey $used (printf "remote.kubernetes.%s" $name) }}{{ $gets = append $gets (printf "%ss" $name) }}{{ end -}}
 {{- end -}}
+{{- if .Values.alloy.clustering.zoneAware -}}
+  {{- $clusterRules = append $clusterRules (dict "apiGroups" (list "") "resources" (list "nodes") "verbs" $read) -}}
+{{- end -}}
 {{- if $sidecars }}{{ $core = append $core "configmaps" }}{{ end -}}
 {{- /* The API server and the kubelets ask whether their metrics may be read, with the token that a monitor or a scrape sends. */}}
 {{- if or $operator (has "discovery.kubernetes" $named) (contains "/run/secrets/kubernetes.io" $text) (regexMatch `role\s*=\s*"node"` $text)
