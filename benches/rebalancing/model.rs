@@ -1,0 +1,294 @@
+//! The owners of up to a million keys under each method. With load, each member has the [`Balancer`] that the agent runs.
+//!
+//! A thousand handovers with a million keys each do not fit into memory, so one table of owners stands for all of them, and
+//! each move is charged the time and the bytes that a handover takes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use alloy_cluster::{
+    Balancer, Key, KeyCost, Load, Member, NodeName, Rendezvous, Ring, Sharder, View, Workload,
+};
+
+use super::events::{Script, Step};
+use super::{WATCHED, bytes};
+
+/// The time in which the keys stop and their states arrive, as in the simulated network.
+const HANDOVER_TIME: Duration = Duration::from_millis(300);
+/// The bytes for a key with a state of 8 bytes: reminder, claim and confirmation (8 each), answer (49) and copy (48).
+const HANDOVER_BYTES: u64 = 121;
+/// The bytes of one pin. A member sends all its pins to all others whenever it takes keys.
+const PIN_BYTES: u64 = 12;
+/// The time between the steps of a rolling restart.
+const RESTART_PAUSE: Duration = Duration::from_secs(5);
+const TICK: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
+    Rendezvous,
+    RendezvousWithLoad,
+    Ring,
+    Modulo,
+}
+
+/// The number of each key's owner in each view of a script.
+type Owners = Vec<Vec<u16>>;
+
+impl Method {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Method::Rendezvous => "rendezvous",
+            Method::RendezvousWithLoad => "rendezvous with load",
+            Method::Ring => "ring, 512 tokens",
+            Method::Modulo => "modulo",
+        }
+    }
+
+    /// Returns the methods, grouped by their hashing, with the owners that it gives.
+    pub(crate) fn groups(script: &Script, keys: &[Key]) -> impl Iterator<Item = (&'static [Method], Owners)> {
+        let groups: [&[Method]; 3] =
+            [&[Method::Rendezvous, Method::RendezvousWithLoad], &[Method::Ring], &[Method::Modulo]];
+        groups.into_iter().map(move |methods| {
+            // The members are the same after each restart.
+            let mut known = BTreeMap::new();
+            let owners = script.views().map(|view| {
+                known.entry(numbers(view)).or_insert_with(|| methods[0].hash(view, keys)).clone()
+            });
+            (methods, owners.collect())
+        })
+    }
+
+    fn hash(self, view: &View, keys: &[Key]) -> Vec<u16> {
+        let (mut owners, mut draws) = (vec![0; keys.len()], vec![0; keys.len()]);
+        let mut numbers = numbers(view);
+        match self {
+            Method::Rendezvous | Method::RendezvousWithLoad => {
+                Rendezvous.assign(keys, view, &mut owners, &mut draws)
+            }
+            Method::Ring => {
+                // A ring has 256 tokens for a weight of 100.
+                let members = view.members().iter().map(|member| Member { weight: 200, ..member.clone() });
+                Ring::new().assign(keys, &View::new(1, members.collect()), &mut owners, &mut draws);
+            }
+            Method::Modulo => {
+                numbers.sort_unstable();
+                owners = keys.iter().map(|key| (key % numbers.len() as u64) as u32).collect();
+            }
+        }
+        owners.into_iter().map(|index| numbers[index as usize]).collect()
+    }
+}
+
+/// The result of one event.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Outcome {
+    moved: usize,
+    /// The keys of the members that have gone, and those that the members that have come own in the end.
+    fewest: usize,
+    pub(crate) busiest: f64,
+    time: Duration,
+    bytes: u64,
+}
+
+impl Outcome {
+    pub(crate) fn moves_ratio(&self) -> f64 {
+        self.moved as f64 / self.fewest as f64
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.time.as_secs_f64();
+        write!(f, "{:.2}, {:.2}, {seconds:.1} s, {}", self.moves_ratio(), self.busiest, bytes(self.bytes))
+    }
+}
+
+/// A cluster under one method. Its keys are their indexes in `costs`.
+pub(crate) struct Model<'a> {
+    method: Method,
+    now: Instant,
+    view: Arc<View>,
+    balancers: BTreeMap<NodeName, Balancer>,
+    table: Table<'a>,
+}
+
+/// The owners of the keys.
+struct Table<'a> {
+    costs: &'a [f64],
+    /// The owners by hash, and the members that have taken keys from them.
+    hashed: &'a [u16],
+    pins: BTreeMap<usize, u16>,
+    owners: Vec<u16>,
+    /// The keys and the load of each member, by its number.
+    keys: Vec<Vec<usize>>,
+    loads: Vec<f64>,
+    members: u64,
+    moved: usize,
+    bytes: u64,
+}
+
+impl<'a> Model<'a> {
+    /// Returns the outcome of each event.
+    pub(crate) fn run(method: Method, script: &Script, owners: &'a Owners, costs: &'a [f64]) -> Vec<Outcome> {
+        let numbers = script.first.members().len() + 1;
+        let table = Table {
+            costs,
+            hashed: &[],
+            pins: BTreeMap::new(),
+            owners: owners[0].clone(),
+            keys: vec![Vec::new(); numbers],
+            loads: vec![0.0; numbers],
+            members: 0,
+            moved: 0,
+            bytes: 0,
+        };
+        let (now, view) = (Instant::now(), script.first.clone());
+        let mut model = Model { method, now, view, balancers: BTreeMap::new(), table };
+        let mut owners = owners.iter();
+        model.set_view(&script.first, owners.next().expect("each view has owners"));
+        model.balance(WATCHED, &mut Outcome::default());
+        script.events.iter().map(|steps| model.event(steps, &mut owners)).collect()
+    }
+
+    fn event(&mut self, steps: &[Step], owners: &mut impl Iterator<Item = &'a Vec<u16>>) -> Outcome {
+        let mut outcome = Outcome::default();
+        (self.table.moved, self.table.bytes) = (0, 0);
+        let begin = self.now;
+        for (index, step) in steps.iter().enumerate() {
+            let (before, after) =
+                (BTreeSet::from_iter(numbers(&self.view)), BTreeSet::from_iter(numbers(&step.view)));
+            outcome.fewest += self.table.count(before.difference(&after));
+            self.now += step.time + HANDOVER_TIME;
+            self.table.bytes += step.bytes;
+            self.set_view(&step.view, owners.next().expect("each view has owners"));
+            (outcome.time, outcome.bytes) = (self.now - begin, self.table.bytes);
+            self.balance(if index + 1 == steps.len() { WATCHED } else { RESTART_PAUSE }, &mut outcome);
+            outcome.fewest += self.table.count(after.difference(&before));
+        }
+        let loads = &self.table.loads;
+        let mean = loads.iter().sum::<f64>() / self.table.members as f64;
+        Outcome {
+            moved: self.table.moved,
+            busiest: loads.iter().copied().fold(0.0, f64::max) / mean,
+            ..outcome
+        }
+    }
+
+    fn set_view(&mut self, view: &Arc<View>, hashed: &'a [u16]) {
+        self.view = view.clone();
+        self.table.set_members(&BTreeSet::from_iter(numbers(view)), hashed);
+        if self.method == Method::RendezvousWithLoad {
+            self.balancers.retain(|name, _| view.member(name).is_some());
+            for name in view.members().iter().map(|member| &member.node.name) {
+                let balancer = self
+                    .balancers
+                    .entry(name.clone())
+                    .or_insert_with(|| Balancer::new(self.now, name.clone()));
+                balancer.set_view(self.now, view.clone());
+            }
+        }
+    }
+
+    /// Runs the balancers. The time and the bytes of the outcome end with the last move.
+    fn balance(&mut self, duration: Duration, outcome: &mut Outcome) {
+        let (begin, before) = (self.now, outcome.time);
+        let mut messages = Vec::new();
+        while self.now < begin + duration {
+            self.now += TICK;
+            let (now, moved) = (self.now, self.table.moved);
+            for (name, balancer) in self.balancers.iter_mut().filter(|(_, one)| one.poll_deadline() <= now) {
+                balancer.handle_timeout(now, &mut Share { table: &mut self.table, member: number(name) });
+                messages
+                    .extend(std::iter::from_fn(|| balancer.poll_message()).map(|sent| (name.clone(), sent)));
+            }
+            while let Some((from, (to, message))) = messages.pop() {
+                self.table.bytes += message.len() as u64;
+                let balancer = self.balancers.get_mut(&to).expect("all have the same view");
+                balancer.handle_message(
+                    now,
+                    &from,
+                    &message,
+                    &mut Share { table: &mut self.table, member: number(&to) },
+                );
+                let answers: Vec<_> = std::iter::from_fn(|| balancer.poll_message()).collect();
+                messages.extend(answers.into_iter().rev().map(|sent| (to.clone(), sent)));
+            }
+            if self.table.moved > moved {
+                (outcome.time, outcome.bytes) = (before + (now - begin) + HANDOVER_TIME, self.table.bytes);
+            }
+        }
+    }
+}
+
+impl<'a> Table<'a> {
+    fn set_members(&mut self, members: &BTreeSet<u16>, hashed: &'a [u16]) {
+        self.pins.retain(|key, member| members.contains(member) && hashed[*key] != *member);
+        let mut owners = hashed.to_vec();
+        self.pins.iter().for_each(|(key, member)| owners[*key] = *member);
+        let moved = owners.iter().zip(&self.owners).filter(|(new, old)| new != old).count();
+        self.moved += moved;
+        self.bytes += moved as u64 * HANDOVER_BYTES;
+        self.keys.iter_mut().for_each(Vec::clear);
+        self.loads.fill(0.0);
+        for (key, owner) in owners.iter().enumerate() {
+            self.keys[usize::from(*owner)].push(key);
+            self.loads[usize::from(*owner)] += self.costs[key];
+        }
+        (self.owners, self.hashed, self.members) = (owners, hashed, members.len() as u64);
+    }
+
+    fn count<'b>(&self, members: impl Iterator<Item = &'b u16>) -> usize {
+        members.map(|member| self.keys[usize::from(*member)].len()).sum()
+    }
+}
+
+/// The keys of one member.
+struct Share<'a, 'b> {
+    table: &'b mut Table<'a>,
+    member: u16,
+}
+
+impl Workload for Share<'_, '_> {
+    fn measure(&mut self, _now: Instant) -> Load {
+        Load::steady(self.table.loads[usize::from(self.member)])
+    }
+
+    fn movable(&self) -> Vec<KeyCost> {
+        let keys = self.table.keys[usize::from(self.member)].iter();
+        keys.map(|key| KeyCost::steady(*key as Key, self.table.costs[*key])).collect()
+    }
+
+    fn take(&mut self, _now: Instant, from: &NodeName, keys: &[KeyCost]) -> f64 {
+        let (table, from, to) = (&mut *self.table, number(from), self.member);
+        let keys = keys.iter().map(|key| key.key() as usize);
+        let keys: Vec<usize> = keys.filter(|key| table.owners[*key] == from).collect();
+        let cost: f64 = keys.iter().map(|key| table.costs[*key]).sum();
+        for key in &keys {
+            table.owners[*key] = to;
+            match table.hashed[*key] == to {
+                true => table.pins.remove(key),
+                false => table.pins.insert(*key, to),
+            };
+        }
+        table.keys[usize::from(from)].retain(|key| table.owners[*key] == from);
+        table.keys[usize::from(to)].extend(&keys);
+        table.loads[usize::from(from)] -= cost;
+        table.loads[usize::from(to)] += cost;
+        table.moved += keys.len();
+        if !keys.is_empty() {
+            let pins = table.keys[usize::from(to)].iter().filter(|key| table.hashed[**key] != to).count();
+            table.bytes += keys.len() as u64 * HANDOVER_BYTES + pins as u64 * PIN_BYTES * (table.members - 1);
+        }
+        cost
+    }
+}
+
+fn numbers(view: &View) -> Vec<u16> {
+    view.members().iter().map(|member| number(&member.node.name)).collect()
+}
+
+fn number(name: &NodeName) -> u16 {
+    name.as_str()["alloy-".len()..].parse().expect("names end in a number")
+}
