@@ -57,6 +57,7 @@ def facts(release: Release) -> dict[str, Any]:
         "surge": release.spec.get("strategy", {}).get("rollingUpdate", {}).get("maxSurge"),
         "token": release.pod["automountServiceAccountToken"],
         "ownNode": "ALLOY_DISCOVERY_NODE" in variables,
+        "zones": "ALLOY_CLUSTER_KUBERNETES_ZONES" in variables,
         "hostname": "HOSTNAME" in variables,
         "tolerations": release.pod.get("tolerations", []),
         "openToAll": [f"{port['port']}/{port['protocol']}" for policy in release.of_kind("NetworkPolicy") for rule in policy["spec"]["ingress"]

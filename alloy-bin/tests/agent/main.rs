@@ -4,6 +4,7 @@
 mod agents;
 mod bad_configuration;
 mod bad_targets;
+mod balance;
 mod capable_members;
 mod commands;
 mod config_decoding;

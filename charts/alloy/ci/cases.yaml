@@ -135,6 +135,10 @@
 - name: monitors can read kubelets and Secrets
   content: 'prometheus.operator.servicemonitors "a" { }'
   rights: { has: [nodes/metrics, /metrics, secrets], lacks: [pods/log, nodes/proxy] }
+- name: one value turns on the zones
+  values: { alloy: { clustering: { enabled: true, zoneAware: true } } }
+  is: { token: true, zones: true }
+  rights: { has: [nodes], lacks: [pods] }
 - name: monitors can be kept from Secrets
   content: 'prometheus.operator.podmonitors "a" { }'
   values: { rbac: { secrets: false } }

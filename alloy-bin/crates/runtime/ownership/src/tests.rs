@@ -185,6 +185,20 @@ async fn clustered(name: &str, flags: ClusterFlags, stop: &CancellationToken) ->
     ownership
 }
 
+#[tokio::test]
+async fn a_member_does_not_balance_with_a_backlog_or_if_that_is_turned_off() {
+    let (stop, folder) = (CancellationToken::new(), tempfile::tempdir().unwrap());
+    let member = clustered("one", flags(), &stop).await;
+    let destination = member.destination("store", folder.path().to_owned()).unwrap();
+    assert!(member.may_balance());
+    destination.set_backlog(Backlog::new([(7, 1)], 1, 0));
+    assert!(!member.may_balance());
+    destination.set_backlog(Backlog::default());
+    assert!(member.may_balance());
+    member.stop_balancing();
+    assert!(!member.may_balance());
+}
+
 fn joining(other: &Ownership) -> ClusterFlags {
     ClusterFlags { join_addresses: vec![other.peers()[0].address.clone()], ..flags() }
 }
