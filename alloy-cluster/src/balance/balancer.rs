@@ -112,11 +112,13 @@ impl Balancer {
             }
             self.changed_at = now;
         }
-        let report = |member: &Member| {
-            let index = self.view.index_of(&member.node.name)?;
-            self.reports[index].filter(|_| self.view.members()[index].node == member.node)
-        };
-        self.reports = view.members().iter().map(report).collect();
+        // Both lists are sorted by name.
+        let mut known = self.view.members().iter().zip(std::mem::take(&mut self.reports)).peekable();
+        for member in view.members() {
+            while known.next_if(|(old, _)| old.node.name < member.node.name).is_some() {}
+            let same = known.next_if(|(old, _)| old.node == member.node);
+            self.reports.push(same.and_then(|(_, report)| report));
+        }
         self.view = view;
     }
 
@@ -198,7 +200,11 @@ impl Balancer {
 
     /// Offers keys if this member is overloaded.
     fn relieve(&mut self, now: Instant, workload: &impl Workload) {
-        if !self.situation(now).is_some_and(|situation| situation.is_overloaded()) {
+        // Most members are even in most rounds, and need no further look at the others.
+        let mean = mean_level(self.reported().map(|(loaded, _)| loaded));
+        let me = self.view.member(&self.me).map(|member| Loaded { member, load: self.load.per_second });
+        let is_even = me.is_none_or(|me| me.level() <= LOWER_LIMIT * mean);
+        if is_even || !self.situation(now).is_some_and(|situation| situation.is_overloaded()) {
             (self.overloaded_since, self.exchanges) = (None, 0);
             return;
         }

@@ -14,6 +14,9 @@ const GOAL: f64 = 1.02;
 const GAIN_MIN: f64 = 0.01;
 /// Largest number of keys that a member offers at a time. They take 68 kB.
 const OFFERED_MAX: usize = 2048;
+/// Number of random members among which a member chooses in one round. If all looked at the whole of a large cluster, they
+/// would offer their heaviest keys to the same few members, which can take only one each.
+const RECEIVERS_MAX: usize = 16;
 /// Number of keys of which the receiver of an exchange chooses one.
 const EXCHANGED_MAX: usize = 32;
 
@@ -72,8 +75,9 @@ impl Situation<'_> {
     /// Returns the offers by index in `others`: the heaviest keys that fit. `keys` is sorted by falling cost.
     pub(super) fn offers(&self, keys: &[KeyCost], seed: u64) -> BTreeMap<usize, Offer> {
         let (mut me, mut others) = (self.me, self.others.clone());
+        let receivers = self.receivers(seed);
         let (mut offers, mut count) = (BTreeMap::<usize, Offer>::new(), 0);
-        let lowest = others.iter().map(Loaded::level).fold(f64::INFINITY, f64::min);
+        let lowest = receivers.iter().map(|index| others[*index].level()).fold(f64::INFINITY, f64::min);
         let shares_max = others.iter().map(Loaded::shares).fold(0.0, f64::max);
         for key in keys.iter().filter(|key| self.exceeds(self.trigger, key)) {
             let (mean, cost) = (self.mean_for(key), key.per_second());
@@ -91,7 +95,7 @@ impl Situation<'_> {
                 let chance = (mix(seed ^ mix(key.key) ^ index as u64) % 1024) as f64 / 1024.0;
                 if room > 0.0 { room * (1.0 + chance) } else { room }
             };
-            let fitting = (0..others.len()).filter(|index| {
+            let fitting = receivers.iter().copied().filter(|index| {
                 others[*index].level_with(cost) <= ceiling && me.may_give(key, &others[*index])
             });
             let best = fitting.map(|index| (index, preference(index))).max_by(|a, b| a.1.total_cmp(&b.1));
@@ -159,6 +163,19 @@ impl Situation<'_> {
             }
         }
         best.map(|(key, returned)| (key.clone(), returned.into_iter().cloned().collect()))
+    }
+
+    /// Returns the indexes of the members that may get offers in this round: some in this member's zone, and some in others.
+    fn receivers(&self, seed: u64) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..self.others.len()).collect();
+        if all.len() <= RECEIVERS_MAX {
+            return all;
+        }
+        all.retain(|index| self.others[*index].level() < self.me.level());
+        all.sort_by_cached_key(|index| mix(seed ^ *index as u64));
+        let (near, far): (Vec<usize>, Vec<usize>) =
+            all.into_iter().partition(|index| self.others[*index].member.zone == self.me.member.zone);
+        [near, far].into_iter().flat_map(|some| some.into_iter().take(RECEIVERS_MAX)).collect()
     }
 
     fn mean_for(&self, key: &KeyCost) -> f64 {
