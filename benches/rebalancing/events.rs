@@ -10,8 +10,10 @@ use super::name;
 
 /// The events, in the order in which they happen to one cluster.
 pub(crate) const EVENTS: [&str; 4] = ["join", "crash", "rolling restart", "leave"];
-/// A rolling restart is measured on its first members.
+/// A rolling restart is measured on its first members: on three, or on one in a large cluster, where each step takes seconds
+/// to compute.
 const RESTARTS: usize = 3;
+const LARGE: usize = 1_000;
 
 /// One change of the members.
 pub(crate) struct Step {
@@ -35,7 +37,7 @@ impl Script {
         let join = vec![step(&mut network, |network| network.start(&name(members)))];
         let crash = vec![step(&mut network, |network| network.crash(&name(0)))];
         let mut restart = Vec::new();
-        for member in (1..=RESTARTS).map(name) {
+        for member in (1..=if members < LARGE { RESTARTS } else { 1 }).map(name) {
             restart.push(step(&mut network, |network| network.leave(&member)));
             restart.push(step(&mut network, |network| network.start(&member)));
         }

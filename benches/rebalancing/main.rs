@@ -15,6 +15,7 @@ mod model;
 mod plot;
 mod whole;
 
+use std::thread;
 use std::time::Duration;
 
 use alloy_cluster::Key;
@@ -25,10 +26,10 @@ use model::{Method, Model, Outcome};
 /// The numbers of members and of keys.
 const SIZES: [(usize, usize); 4] = [(3, 300), (10, 10_000), (100, 100_000), (1_000, 1_000_000)];
 /// The number of members in the plot.
-const PLOTTED: usize = 100;
+const PLOTTED: usize = 10;
 /// The ratio of the largest cost to the smallest, as between kube-state-metrics and a small pod.
 const COST_MAX: usize = 1_000;
-/// The time for which a cluster is watched after an event. The balancer promises to be done by then.
+/// The longest time for which a cluster is watched after an event. The balancer promises to be done by then.
 const WATCHED: Duration = Duration::from_secs(90);
 
 fn main() -> std::io::Result<()> {
@@ -38,17 +39,19 @@ fn main() -> std::io::Result<()> {
     );
     println!("| members | keys | costs | method | {} |", EVENTS.join(" | "));
     println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+    let whole = thread::spawn(whole::table);
     let mut plotted = Vec::new();
     for (members, count) in SIZES {
         let (script, keys) = (Script::new(members), Vec::from_iter((1..=count as u64).map(mix)));
         let mut rows = [("equal", Vec::new()), ("Zipf", Vec::new())];
         let costs = [vec![1.0; count], Vec::from_iter((0..count).map(|index| zipf(index, count)))];
         for (methods, owners) in Method::groups(&script, &keys) {
-            for method in methods {
+            thread::scope(|scope| {
                 for ((_, rows), costs) in rows.iter_mut().zip(&costs) {
-                    rows.push((*method, Model::run(*method, &script, &owners, costs)));
+                    let run = |method: &Method| (*method, Model::run(*method, &script, &owners, costs));
+                    scope.spawn(move || rows.extend(methods.iter().map(run)));
                 }
-            }
+            });
         }
         for (kind, rows) in &rows {
             for (method, outcomes) in rows {
@@ -60,7 +63,7 @@ fn main() -> std::io::Result<()> {
             plotted = std::mem::take(&mut rows[1].1);
         }
     }
-    whole::print();
+    print!("{}", whole.join().expect("the simulated clusters settle"));
     plot.map_or(Ok(()), |path| std::fs::write(path, plot::draw(&plotted)))
 }
 

@@ -23,6 +23,9 @@ const HANDOVER_BYTES: u64 = 121;
 const PIN_BYTES: u64 = 12;
 /// The time between the steps of a rolling restart.
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
+/// The balancers have all begun this long after a change. The cluster counts as settled when five rounds move nothing.
+const FIRST_MOVES: Duration = Duration::from_secs(38);
+const QUIET: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -195,7 +198,8 @@ impl<'a> Model<'a> {
     fn balance(&mut self, duration: Duration, outcome: &mut Outcome) {
         let (begin, before) = (self.now, outcome.time);
         let mut messages = Vec::new();
-        while self.now < begin + duration {
+        let mut quiet_from = begin + FIRST_MOVES;
+        while self.now < (begin + duration).min(quiet_from + QUIET) {
             self.now += TICK;
             let (now, moved) = (self.now, self.table.moved);
             for (name, balancer) in self.balancers.iter_mut().filter(|(_, one)| one.poll_deadline() <= now) {
@@ -216,6 +220,7 @@ impl<'a> Model<'a> {
                 messages.extend(answers.into_iter().rev().map(|sent| (to.clone(), sent)));
             }
             if self.table.moved > moved {
+                quiet_from = quiet_from.max(now);
                 (outcome.time, outcome.bytes) = (before + (now - begin) + HANDOVER_TIME, self.table.bytes);
             }
         }

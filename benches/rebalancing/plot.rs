@@ -9,7 +9,7 @@ pub(crate) fn draw(rows: &[(Method, Vec<Outcome>)]) -> String {
     let mut svg = String::from(
         "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 760 170' font-family='sans-serif' font-size='13'>\n\
          <rect width='760' height='170' fill='white'/>\n\
-         <text x='10' y='20' font-weight='bold'>A member joins 100 others; 100,000 keys with Zipf costs. 1 is the best possible value.</text>\n\
+         <text x='10' y='20' font-weight='bold'>A member joins 10 others; 10,000 keys with Zipf costs. 1 is the best possible value.</text>\n\
          <text x='160' y='48'>keys moved / the fewest possible (log scale)</text>\n\
          <text x='480' y='48'>load of the busiest member / mean</text>\n",
     );

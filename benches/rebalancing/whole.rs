@@ -1,4 +1,4 @@
-//! Smaller clusters in which all protocols run: membership, handover and balancer. The keys work every second.
+//! Smaller clusters in which all protocols run: membership, handover and balancer. The keys work every 4 s.
 
 use std::time::Duration;
 
@@ -11,25 +11,23 @@ use super::{WATCHED, bytes, name, zipf};
 /// Members and keys. At the start, all members are asked for each key, so larger clusters take minutes.
 const SIZES: [(usize, usize); 2] = [(3, 300), (10, 10_000)];
 
-/// Prints a table of the time until each key has one owner, of the time until the last move, and of the busiest member.
-pub(crate) fn print() {
-    println!(
-        "\nRendezvous with load and Zipf costs, with real handovers. Each cell: time until each key runs on its owner alone,"
+/// Returns a table of the time until each key has one owner, of the time until the last move, and of the busiest member.
+pub(crate) fn table() -> String {
+    let mut table = format!(
+        "\nRendezvous with load and Zipf costs, with real handovers. Each cell: time until each key runs on its owner alone,\n\
+         bytes until then, time until the last move, busiest / mean. The restart is that of one member.\n\n\
+         | members | keys | no change, bytes/s | {} |\n| --- | --- | --- | --- | --- | --- | --- |\n",
+        EVENTS.join(" | ")
     );
-    println!(
-        "bytes until then, time until the last move, busiest / mean. The restart is that of one member.\n"
-    );
-    println!("| members | keys | no change, bytes/s | {} |", EVENTS.join(" | "));
-    println!("| --- | --- | --- | --- | --- | --- | --- |");
     for (members, keys) in SIZES {
         let mut network = Network::new(NetworkOptions::healthy(1), keys as u64);
-        network.work_every(Duration::from_secs(1));
+        network.work_every(Duration::from_secs(4));
         network.set_costs(move |key| zipf(key as usize, keys));
         network.start_together(&Vec::from_iter((0..members).map(name)));
         network.run_for(WATCHED, |_| ());
         let before = network.bytes_sent();
-        network.run_for(Duration::from_secs(10), |_| ());
-        let steady = bytes((network.bytes_sent() - before) / 10);
+        network.run_for(Duration::from_secs(20), |_| ());
+        let steady = bytes((network.bytes_sent() - before) / 20);
         let joined = measure(&mut network, |network| join(network, &name(members)));
         let crashed = measure(&mut network, |network| network.crash(&name(0)));
         let restarted = measure(&mut network, |network| {
@@ -37,8 +35,10 @@ pub(crate) fn print() {
             join(network, &name(1));
         });
         let left = measure(&mut network, |network| leave(network, &name(1)));
-        println!("| {members} | {keys} | {steady} | {joined} | {crashed} | {restarted} | {left} |");
+        table +=
+            &format!("| {members} | {keys} | {steady} | {joined} | {crashed} | {restarted} | {left} |\n");
     }
+    table
 }
 
 fn measure(network: &mut Network, change: impl FnOnce(&mut Network)) -> String {
