@@ -20,6 +20,7 @@ import os
 import pathlib
 import re
 import socket
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -101,9 +102,9 @@ class Site:
         """Returns the numbers of slots in this time, of those without a request, and of those with several."""
         slots = missed = doubled = 0
         for times in self.times:
-            # A request is never early, so the earliest one relative to the grid tells the target's offset.
+            # Most requests are on time, so their median on the grid is the target's offset.
             first = times[0] if times else begin
-            offset = first + min(((at - first + interval / 2) % interval - interval / 2 for at in times), default=0)
+            offset = first + statistics.median([(at - first + interval / 2) % interval - interval / 2 for at in times] or [0])
             counts = collections.Counter(math.floor((at - offset) / interval + 0.1) for at in times)
             for slot in range(math.ceil((begin - offset) / interval), math.ceil((end - offset) / interval)):
                 slots, missed, doubled = slots + 1, missed + (counts[slot] == 0), doubled + (counts[slot] > 1)
