@@ -146,7 +146,7 @@ impl Port {
                     room = if count >= room { *ROOM.end() } else { *ROOM.start() };
                     // Without memory, the connection ends as after the idle time, which loses nothing.
                     let reserved = memory.resize_soon(frames.buffer.len() * MEMORY_RATIO).await;
-                    self.take(&mut frames, sender, Rest::Comes).await;
+                    memory.process(Box::pin(self.take(&mut frames, sender, Rest::Comes))).await;
                     last = Instant::now();
                     if reserved.is_err() {
                         break;
