@@ -16,7 +16,7 @@ mod outline;
 use std::borrow::Cow;
 use std::ops::Range;
 
-use memchr::{memchr, memchr_iter, memchr3, memrchr};
+use memchr::{memchr, memchr_iter, memchr2, memchr3, memrchr};
 
 use self::comment::Line;
 pub(super) use self::comment::is_unit_of;
@@ -73,6 +73,41 @@ pub fn parse_text<'b>(
     format: TextFormat,
     sink: &mut impl FnMut(Item<'_, 'b>),
 ) -> Result<(), ParseError> {
+    struct AllItems<S>(S);
+    impl<'b, S: FnMut(Item<'_, 'b>)> TextSink<'b> for AllItems<S> {
+        fn item(&mut self, item: Item<'_, 'b>) {
+            self.0(item);
+        }
+    }
+    parse_text_into(body, format, &mut AllItems(sink))
+}
+
+/// Receives the content of a page. A sink that knows series from an earlier page saves the parser most of its work.
+pub trait TextSink<'b> {
+    /// Takes metadata, or a sample whose series was parsed.
+    fn item(&mut self, item: Item<'_, 'b>);
+
+    /// Returns true if the sink knows any series.
+    fn knows_series(&self) -> bool {
+        false
+    }
+
+    /// Returns true if `text` was the [`Series::text`] of a sample on a page of the same format, and the sink does not
+    /// need its labels again. The rest of the line then goes to [`point`](TextSink::point).
+    fn recognize(&mut self, _text: &[u8]) -> bool {
+        false
+    }
+
+    /// Takes the sample of the series that was recognized last.
+    fn point(&mut self, _value: f64, _timestamp_ms: Option<i64>, _extras: Option<Box<Extras>>) {}
+}
+
+/// Does the same as [`parse_text`], but skips the names and labels of the series that `sink` recognizes.
+pub fn parse_text_into<'b>(
+    body: &'b [u8],
+    format: TextFormat,
+    sink: &mut dyn TextSink<'b>,
+) -> Result<(), ParseError> {
     let (mut start, mut metric_type) = (0, MetricType::Unknown);
     loop {
         let rest = &body[start..];
@@ -96,7 +131,7 @@ pub fn parse_text<'b>(
         let mut scanner = Scanner { text: &line, bytes: line.as_bytes(), at: 0, format, metric_type };
         let mut metadata = |item: Item<'_, '_>| {
             if let Item::Metadata(family, statement) = item {
-                sink(Item::Metadata(family, statement));
+                sink.item(Item::Metadata(family, statement));
             }
         };
         let read = scanner.comment(&mut metadata);
@@ -118,6 +153,9 @@ fn comment_around(body: &[u8], at: usize) -> Option<Range<usize>> {
 /// token is missing; line and column are computed only then.
 type Expected = &'static str;
 
+/// The value, the timestamp and the exemplar of a line.
+type Point = (f64, Option<i64>, Option<Box<Extras>>);
+
 struct Scanner<'b> {
     text: &'b str,
     bytes: &'b [u8],
@@ -128,8 +166,8 @@ struct Scanner<'b> {
 }
 
 impl<'b> Scanner<'b> {
-    fn page(&mut self, sink: &mut impl FnMut(Item<'_, 'b>)) -> Result<(), Expected> {
-        let mut labels = Vec::new();
+    fn page(&mut self, sink: &mut dyn TextSink<'b>) -> Result<(), Expected> {
+        let (mut labels, knows_series) = (Vec::new(), sink.knows_series());
         loop {
             self.blanks();
             match self.peek() {
@@ -137,19 +175,43 @@ impl<'b> Scanner<'b> {
                 None => return Ok(()),
                 Some(b'\n') if self.format == TextFormat::Prometheus => self.at += 1,
                 Some(b'#') => {
-                    if self.comment(sink)? == Line::Eof {
+                    if self.comment(&mut |item| sink.item(item))? == Line::Eof {
                         return if self.peek().is_none() { Ok(()) } else { Err("nothing after `# EOF`") };
                     }
                 }
+                Some(_) if knows_series && self.known_series(sink)? => {}
                 Some(_) => self.series(&mut labels, sink)?,
             }
         }
     }
 
+    /// Reads the line if the sink recognizes its series.
+    fn known_series(&mut self, sink: &mut dyn TextSink<'b>) -> Result<bool, Expected> {
+        let Some(text) = series_text(&self.bytes[self.at..]).filter(|text| sink.recognize(text)) else {
+            return Ok(false);
+        };
+        self.at += text.len();
+        let (value, timestamp_ms, extras) = self.point()?;
+        sink.point(value, timestamp_ms, extras);
+        Ok(true)
+    }
+
+    /// Reads the rest of a line after its name and labels.
+    #[inline]
+    fn point(&mut self) -> Result<Point, Expected> {
+        let value = self.value()?;
+        if self.take(b'\n') {
+            return Ok((value, None, None));
+        }
+        let (timestamp_ms, extras) = (self.timestamp()?, self.exemplar()?);
+        self.end_of_line()?;
+        Ok((value, timestamp_ms, extras))
+    }
+
     fn series(
         &mut self,
         labels: &mut Vec<LabelPair<'b>>,
-        sink: &mut impl FnMut(Item<'_, 'b>),
+        sink: &mut dyn TextSink<'b>,
     ) -> Result<(), Expected> {
         labels.clear();
         let start = self.at;
@@ -168,12 +230,9 @@ impl<'b> Scanner<'b> {
             self.at = start;
             return Err("a metric name");
         };
-        let value = self.value()?;
-        let timestamp_ms = self.timestamp()?;
-        let extras = self.exemplar()?;
-        self.end_of_line()?;
+        let (value, timestamp_ms, extras) = self.point()?;
         let (name, text) = (name.as_ref(), &self.text[start..end]);
-        sink(Item::Series(Series { name, labels, value, timestamp_ms, extras, has_quoted_names, text }));
+        sink.item(Item::Series(Series { name, labels, value, timestamp_ms, extras, has_quoted_names, text }));
         Ok(())
     }
 
@@ -394,6 +453,24 @@ const fn name_bytes(with_colon: bool) -> [bool; 256] {
 
 const METRIC_BYTES: &[bool; 256] = &name_bytes(true);
 const LABEL_BYTES: &[bool; 256] = &name_bytes(false);
+
+/// Guesses the name and labels at the beginning of a line, without parsing them. A wrong guess costs only time: it is
+/// not the text of any series, so the line is parsed.
+fn series_text(rest: &[u8]) -> Option<&[u8]> {
+    let mut end = 0;
+    loop {
+        end += memchr2(b'}', b'\n', &rest[end..])? + 1;
+        if rest[end - 1] == b'\n' {
+            break;
+        }
+        if rest.get(end) == Some(&b' ') {
+            return Some(&rest[..end]);
+        }
+    }
+    // In Prometheus text, blanks may stand between a name and its labels.
+    let name = token(rest);
+    matches!(rest[name.len()..], [b' ', next, ..] if !matches!(next, b' ' | b'\t' | b'{')).then_some(name)
+}
 
 /// Returns the text up to the next blank or the end of the line.
 fn token(rest: &[u8]) -> &[u8] {

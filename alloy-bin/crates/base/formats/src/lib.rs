@@ -20,6 +20,7 @@
 //! | `loki_json.rs` | received Loki push request in JSON -> streams |
 //! | `loki_labels.rs` | the labels of a stream in such requests: `{a="b"}` |
 //! | `shared_values.rs` | finds equal values, so that their users share one |
+//! | `by_hash.rs` | a map whose keys are hashes |
 //! | `hex.rs` | bytes as hexadecimal digits |
 //! | `go_json.rs` | JSON as Go writes it |
 //! | `json_text.rs` | JSON from other programs, repaired for strict parsers |
@@ -41,6 +42,7 @@
 //! Invariant: this crate uses no async runtime, no files, no sockets and no clock.
 #![forbid(unsafe_code)]
 
+mod by_hash;
 mod compression;
 mod content_type;
 mod elements;
@@ -69,10 +71,11 @@ mod split;
 pub mod telemetry;
 pub mod wire;
 
+pub use by_hash::ByHash;
 pub use compression::{Compression, UnpackError, unpack, unpack_within};
 pub use content_type::{ContentTypeError, Escaping, Format, Protocol, accept_header};
 pub use elements::{json_elements, protobuf_elements};
-pub use exposition::{Outline, ParseError, TextFormat, parse_text};
+pub use exposition::{Outline, ParseError, TextFormat, TextSink, parse_text, parse_text_into};
 pub use exposition_protobuf::{Histograms, ProtobufError, parse_protobuf};
 pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
@@ -81,7 +84,7 @@ pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};
 pub use page_item::{Item, LabelPair, Series, Statement};
-pub use points::{pack_points, with_points};
+pub use points::{Changes, pack_points, pack_samples, with_points};
 pub use prepared::{PreparedRequest, SimilarRequests};
 pub use protobuf::{delimited, put_bytes, put_varint, zigzag};
 pub use remote_write::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, Sends};

@@ -2,7 +2,7 @@
 //! The log stores only these for series that an earlier record has.
 //!
 //! ```text
-//! points: number of samples | times | values
+//! points: number of samples | times | values | changes, if there are any (`points/changes.rs`)
 //! times:  the first time, then the length of each run of equal times and the difference to the next
 //! values: 0rrrrrrr                  r + 1 values that are the same as the one before them
 //!         1dsssbbb | b + 1 bytes    a value times SCALES[s], as a whole number; with d = 1, the
@@ -13,15 +13,13 @@
 //! is 0. Most values in metrics are whole numbers or have few decimals, so this takes about a third of
 //! eight bytes, and half as long as copying the labels.
 
+mod changes;
+
 use bytes::Bytes;
 
-use crate::proto::write_v1::time_series;
-use crate::protobuf::tag::delimited;
-use crate::protobuf::{put_bytes, put_varint, zigzag};
-use crate::remote_write::put_point;
-use crate::snappy::{compress, decompress};
-use crate::split::series_field;
-use crate::wire::{Fields, unzigzag, varint};
+pub use self::changes::Changes;
+use crate::protobuf::{put_varint, zigzag};
+use crate::wire::{unzigzag, varint};
 
 /// The powers of ten that make a whole number of a value with few decimals.
 const SCALES: [f64; 7] = [1.0, 1e1, 1e2, 1e3, 1e4, 1e6, 1e9];
@@ -41,6 +39,13 @@ pub fn pack_points(points: &[(i64, f64)]) -> Vec<u8> {
     put_varint(&mut packed, points.len() as u64);
     put_times(&mut packed, points);
     put_values(&mut packed, points);
+    packed
+}
+
+/// Packs the points of samples, and their differences from the samples of an earlier request.
+pub fn pack_samples(points: &[(i64, f64)], changes: &Changes<'_>) -> Vec<u8> {
+    let mut packed = pack_points(points);
+    changes.put(&mut packed, points);
     packed
 }
 
@@ -107,9 +112,8 @@ fn whole(value: f64, scale: f64) -> Option<i64> {
     (scaled.abs() < WHOLE_MAX).then(|| (scaled + 0.5f64.copysign(scaled)) as i64)
 }
 
-/// Reads packed points; `None` if they are damaged.
-fn unpack_points(mut packed: &[u8]) -> Option<Vec<(i64, f64)>> {
-    let rest = &mut packed;
+/// Reads packed points from the beginning of `rest`; `None` if they are damaged.
+fn take_points(rest: &mut &[u8]) -> Option<Vec<(i64, f64)>> {
     let count = usize::try_from(varint(rest).ok()?).ok()?;
     // A byte holds at most one run of values, so damaged bytes cannot ask for much memory.
     if count > rest.len().saturating_mul(RUN_MAX.into()) {
@@ -138,7 +142,7 @@ fn unpack_points(mut packed: &[u8]) -> Option<Vec<(i64, f64)>> {
         points.get_mut(next..next + run)?.iter_mut().for_each(|point| point.1 = value);
         next += run;
     }
-    rest.is_empty().then_some(points)
+    Some(points)
 }
 
 fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
@@ -152,33 +156,11 @@ fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
     Some(base.checked_add(unzigzag(number))? as f64 / scale)
 }
 
-/// Returns a compressed request (1.0 or 2.0) with the same series as `body`, and with these packed
-/// points instead of its own. The result is what the encoder makes of such a batch. Returns `None` if
-/// one of them is damaged, or if they have different numbers of samples.
-pub fn with_points(body: &[u8], packed: &[u8]) -> Option<Bytes> {
-    let series_number = series_field(body);
-    let plain = decompress(body)?;
-    let mut points = unpack_points(packed)?.into_iter();
-    let (mut message, mut series) = (Vec::with_capacity(plain.len() + plain.len() / 8), Vec::new());
-    for field in Fields::whole(&plain) {
-        let field = field?;
-        if field.number != series_number {
-            message.extend_from_slice(field.whole);
-            continue;
-        }
-        series.clear();
-        for part in Fields::whole(field.content()?) {
-            let part = part?;
-            if part.number == time_series::SAMPLES {
-                let (timestamp_ms, value) = points.next()?;
-                put_point(&mut series, timestamp_ms, value);
-            } else {
-                series.extend_from_slice(part.whole);
-            }
-        }
-        put_bytes(&mut message, delimited(series_number), &series);
-    }
-    points.next().is_none().then(|| compress(&message).into())
+/// Returns a compressed request (1.0 or 2.0) with the series of `body`, and with these packed samples instead of its own
+/// samples, histograms and exemplars. Returns `None` if one of them is damaged, or if they have different numbers of samples.
+pub fn with_points(body: &[u8], mut packed: &[u8]) -> Option<Bytes> {
+    let points = take_points(&mut packed)?;
+    changes::apply(body, &points, packed)
 }
 
 #[cfg(test)]
@@ -187,7 +169,11 @@ mod tests {
 
     use super::*;
     use crate::telemetry::{Labels, Metadata, MetricType, STALE_NAN, SampleBatch};
-    use crate::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends};
+    use crate::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, decompress};
+
+    fn unpack_points(mut packed: &[u8]) -> Option<Vec<(i64, f64)>> {
+        take_points(&mut packed).filter(|_| packed.is_empty())
+    }
 
     fn check(points: &[(i64, f64)], most_bytes: usize) {
         let packed = pack_points(points);
@@ -262,6 +248,9 @@ mod tests {
         #[test]
         fn damaged_points_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             unpack_points(&bytes);
+            let (points, mut plain) = ([(1, 1.0); 3], Vec::new());
+            RemoteWriteEncoder::new(&Labels::new([("z", "1")])).encode(batch(&points).iter(), &mut plain);
+            with_points(&compress(&plain), &[pack_points(&points[..2]), bytes].concat());
         }
     }
 }

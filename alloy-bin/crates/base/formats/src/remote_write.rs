@@ -13,7 +13,7 @@ use super::protobuf::{
 };
 use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series, write_request};
 use crate::protobuf::tag::{delimited, fixed64, varint};
-use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, Exemplar, Labels, Metadata, Sample};
+use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, Exemplar, Labels, LabelsRef, Metadata, Sample};
 
 pub(super) const REQUEST_TIMESERIES: u8 = delimited(write_request::TIMESERIES);
 const SERIES_LABELS: u8 = delimited(time_series::LABELS);
@@ -117,7 +117,7 @@ impl RemoteWriteEncoder {
             }
             items += 1;
             expected_len = put_message(piece, REQUEST_TIMESERIES, expected_len, |out| {
-                self.put_labels(out, &sample);
+                self.put_labels(out, sample.labels);
                 put_sample(out, &sample);
             });
         }
@@ -132,7 +132,7 @@ impl RemoteWriteEncoder {
             return false;
         }
         put_message(piece, REQUEST_TIMESERIES, 512, |out| {
-            self.put_labels(out, sample);
+            self.put_labels(out, sample.labels);
             match histogram {
                 Some(histogram) => {
                     put_message(out, SERIES_HISTOGRAMS, 128, |out| {
@@ -149,6 +149,18 @@ impl RemoteWriteEncoder {
             }
         });
         true
+    }
+
+    /// Appends series that have only exemplars, if the endpoint wants these. Their samples were sent before.
+    pub fn encode_exemplars(&self, series: &[(Labels, Vec<Exemplar>)], piece: &mut Vec<u8>) {
+        for (labels, exemplars) in series.iter().filter(|_| self.sends.exemplars) {
+            put_message(piece, REQUEST_TIMESERIES, 512, |out| {
+                self.put_labels(out, labels.as_ref());
+                for exemplar in exemplars {
+                    put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, 0));
+                }
+            });
+        }
     }
 
     /// Appends the metadata of families. It rarely changes, so an endpoint needs it far less often
@@ -168,12 +180,12 @@ impl RemoteWriteEncoder {
 
     /// Writes the merged labels of the series and the encoder, both of which are sorted. If both
     /// have a label, the series' own value is used. Packed labels already have the right encoding.
-    fn put_labels(&self, out: &mut Vec<u8>, sample: &Sample<'_>) {
+    fn put_labels(&self, out: &mut Vec<u8>, labels: LabelsRef<'_>) {
         if self.external.is_empty() {
-            return out.extend_from_slice(sample.labels.packed());
+            return out.extend_from_slice(labels.packed());
         }
         let mut external = self.external.iter().peekable();
-        for (name, packed) in sample.labels.packed_pairs() {
+        for (name, packed) in labels.packed_pairs() {
             while let Some(label) = external.next_if(|label| label.name.as_bytes() < name) {
                 out.extend_from_slice(&label.encoded);
             }
@@ -193,7 +205,7 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     put_bytes(out, LABEL_VALUE, value);
 }
 
-fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64) {
+pub(super) fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64) {
     for (name, value) in exemplar.labels.as_ref().iter_bytes() {
         put_label(out, name, value);
     }

@@ -76,6 +76,26 @@ impl RemoteWrite2Encoder {
         }
         items
     }
+
+    /// Appends a request whose series have only exemplars, if the endpoint wants these. Their samples were sent before.
+    pub fn encode_exemplars(&self, series: &[(Labels, Vec<Exemplar>)], out: &mut Vec<u8>) {
+        if !self.sends.exemplars || series.is_empty() {
+            return;
+        }
+        let mut request = Request::new(&self.external, &[]);
+        for (labels, exemplars) in series {
+            request.refer(labels.as_ref());
+            let Request { symbols, series, references, .. } = &mut request;
+            put_message(series, REQUEST_TIMESERIES, 128, |out| {
+                put_bytes(out, SERIES_LABELS, references);
+                for exemplar in exemplars {
+                    put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, 0, symbols));
+                }
+            });
+        }
+        out.append(&mut request.symbols.into_encoded());
+        out.append(&mut request.series);
+    }
 }
 
 /// A label and the references of its name and its value.

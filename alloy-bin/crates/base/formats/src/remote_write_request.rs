@@ -30,7 +30,7 @@ pub struct Written {
     pub histograms: u64,
     /// The number of exemplars.
     pub exemplars: u64,
-    /// The number of exemplars that were left out, because the request has no sample of their series.
+    /// The number of exemplars that were left out, because they are invalid.
     pub lost_exemplars: u64,
     /// The reason why the first invalid series was left out.
     pub fault: Option<String>,
@@ -219,7 +219,7 @@ impl<'b> Reader<'b> {
     }
 }
 
-/// Adds exemplars that came apart from samples to the last sample of their series.
+/// Adds exemplars that came apart from samples to the last sample of their series, which may have been in an earlier request.
 fn attach(apart: Vec<Apart>, batches: &mut [SampleBatch], written: &mut Written) {
     if apart.is_empty() {
         return;
@@ -229,13 +229,10 @@ fn attach(apart: Vec<Apart>, batches: &mut [SampleBatch], written: &mut Written)
         .map(|batch| batch.iter().map(|sample| sample.labels.fingerprint()).zip(0..).collect())
         .collect();
     for Apart { lane, labels, exemplars } in apart {
-        let count = exemplars.len() as u64;
+        written.exemplars += exemplars.len() as u64;
         match last[lane].get(&labels.as_ref().fingerprint()) {
-            Some(index) => {
-                batches[lane].add_exemplars(*index, exemplars);
-                written.exemplars += count;
-            }
-            None => written.lost_exemplars += count,
+            Some(index) => batches[lane].add_exemplars(*index, exemplars),
+            None => batches[lane].add_late_exemplars(labels, exemplars),
         }
     }
 }

@@ -112,7 +112,9 @@ fn exemplars_join_the_last_sample_of_their_series_wherever_they_are() {
     let (a, b) = ([("__name__", "a"), ("x", "1")], [("__name__", "b")]);
     let all = vec![series(&a, 0, 2), series(&a, 3, 0), series(&b, 0, 1), series(&a, 0, 1)];
     let written = read(all, ROOM).unwrap();
-    assert_eq!((written.samples, written.exemplars, written.lost_exemplars), (3, 3, 1));
+    assert_eq!((written.samples, written.exemplars, written.lost_exemplars), (3, 4, 0));
+    let late: Vec<_> = written.batches.iter().flat_map(SampleBatch::late_exemplars).collect();
+    assert_eq!((late.len(), late[0].0.get("__name__"), late[0].1.len()), (1, Some("b"), 1));
     let counts: Vec<usize> = seen(&written.batches)
         .iter()
         .map(|(.., extras)| extras.as_ref().map_or(0, |e| e.exemplars.len()))

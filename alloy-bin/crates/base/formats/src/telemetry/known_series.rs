@@ -1,17 +1,20 @@
-//! Batches whose series are known from an earlier batch. Their labels are only read if somebody asks for them.
+//! Samples whose series other batches have too. Their labels are only read if somebody asks for them.
+//!
+//! A source divides its series into groups. A group never gains a series: new series form a new group, and a series that
+//! has ended keeps its place. So a consumer can keep what it has made of a group's labels.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::samples::SampleBatch;
+use super::samples::{Extras, Sample, SampleBatch};
 
-/// Identifies the series of a batch. Batches with the same value have the same series in the same order.
+/// Identifies a group of series. Samples with the same value have the same series in the same order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SeriesId(u64);
 
 impl SeriesId {
-    /// Returns a value that no other batch of this process has.
+    /// Returns a value that no other group of this process has.
     pub fn new() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         SeriesId(NEXT.fetch_add(1, Ordering::Relaxed))
@@ -27,40 +30,147 @@ impl Default for SeriesId {
 /// Returns a batch with the series of a [`SeriesId`] and any times and values.
 pub type ReadSeries = Arc<dyn Fn() -> SampleBatch + Send + Sync>;
 
-/// The samples of a batch whose labels have not been read.
+/// The samples that a batch has of one group of series. A series' *place* is its index in the group.
 #[derive(Clone)]
-pub(super) struct KnownSeriesBatch {
-    pub(super) points: Vec<(i64, f64)>,
-    pub(super) read: ReadSeries,
-    whole: OnceLock<Box<SampleBatch>>,
+pub struct KnownSamples {
+    /// The identity of the group.
+    pub series: SeriesId,
+    /// The time and value for each place. Those of ended series have no meaning.
+    pub points: Vec<(i64, f64)>,
+    /// The places of the series that have no sample in this batch, nor in a later one. Each place occurs once.
+    pub ended: Vec<u32>,
+    /// The exemplars and native histograms, with their places.
+    pub extras: Vec<(u32, Extras)>,
+    read: ReadSeries,
+    labels: OnceLock<Arc<SampleBatch>>,
 }
 
-impl KnownSeriesBatch {
-    pub(super) fn new(points: Vec<(i64, f64)>, read: ReadSeries) -> Box<Self> {
-        Box::new(KnownSeriesBatch { points, read, whole: OnceLock::new() })
+impl KnownSamples {
+    /// Creates a sample for each series of the group. `read` is called only if somebody needs the labels.
+    pub fn new(series: SeriesId, points: Vec<(i64, f64)>, read: ReadSeries) -> Self {
+        KnownSamples { series, points, ended: Vec::new(), extras: Vec::new(), read, labels: OnceLock::new() }
     }
 
-    /// Returns the batch with its labels.
-    pub(super) fn whole(&self) -> &SampleBatch {
-        self.whole.get_or_init(|| {
-            let mut batch = (self.read)();
-            batch.set_points(&self.points);
-            Box::new(batch)
+    /// Adds the result of `read`, for a caller that has it anyway.
+    pub fn with_labels(self, labels: Arc<SampleBatch>) -> Self {
+        KnownSamples { labels: labels.into(), ..self }
+    }
+
+    /// Returns the function that reads the series.
+    pub fn read(&self) -> &ReadSeries {
+        &self.read
+    }
+
+    /// Returns a batch with the series of all places, and any times and values. `None`: the number of series is not that
+    /// of the points, so it is not known which series these belong to.
+    pub fn labels(&self) -> Option<&SampleBatch> {
+        let labels = self.labels.get_or_init(|| Arc::new((self.read)()));
+        (labels.len() == self.points.len()).then_some(labels)
+    }
+
+    /// Returns true if somebody has needed the labels.
+    pub fn was_read(&self) -> bool {
+        self.labels.get().is_some()
+    }
+
+    /// Returns the number of samples.
+    pub fn len(&self) -> usize {
+        self.points.len() - self.ended.len()
+    }
+
+    /// Returns true if all series have ended.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the state of each place.
+    pub fn places(&self) -> Vec<Place<'_>> {
+        let mut places = vec![Place::Plain; self.points.len()];
+        self.extras.iter().for_each(|(place, extras)| places[*place as usize] = Place::With(extras));
+        self.ended.iter().for_each(|place| places[*place as usize] = Place::Ended);
+        places
+    }
+
+    /// Returns the samples with their places. This reads the labels.
+    pub fn samples(&self) -> impl Iterator<Item = (u32, Sample<'_>)> {
+        let series = self.labels().into_iter().flat_map(SampleBatch::iter);
+        let places = (0..).zip(series).zip(self.places()).zip(&self.points);
+        places.filter_map(|(((place, series), state), &(timestamp_ms, value))| {
+            let extras = match state {
+                Place::Ended => return None,
+                Place::Plain => None,
+                Place::With(extras) => Some(extras),
+            };
+            Some((place, Sample { labels: series.labels, timestamp_ms, value, extras }))
         })
     }
+}
 
-    pub(super) fn into_whole(self) -> SampleBatch {
-        self.whole();
-        self.whole.into_inner().map_or_else(SampleBatch::default, |whole| *whole)
-    }
+/// The state of a series in [`KnownSamples`].
+#[derive(Debug, Clone, Copy)]
+pub enum Place<'a> {
+    /// The series has no sample.
+    Ended,
+    /// The sample has only a time and a value.
+    Plain,
+    /// The sample has exemplars, or is a native histogram.
+    With(&'a Extras),
+}
 
-    pub(super) fn was_read(&self) -> bool {
-        self.whole.get().is_some()
+impl fmt::Debug for KnownSamples {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = formatter.debug_struct("KnownSamples");
+        fields.field("points", &self.points).field("ended", &self.ended).finish_non_exhaustive()
     }
 }
 
-impl fmt::Debug for KnownSeriesBatch {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Recurring").field("points", &self.points).finish_non_exhaustive()
+/// A consumer's value for each group of one source.
+pub struct ByGroup<V>(Vec<(SeriesId, V, u8)>);
+
+impl<V> Default for ByGroup<V> {
+    fn default() -> Self {
+        ByGroup(Vec::new())
+    }
+}
+
+impl<V> ByGroup<V> {
+    /// The number of batches without a group after which its value is forgotten. It is more than one, because a source may
+    /// reach a consumer on several ways, with other groups on each.
+    const ABSENCES_MAX: u8 = 8;
+
+    /// Removes and returns the value of a group.
+    pub fn take(&mut self, series: SeriesId) -> Option<V> {
+        let index = self.0.iter().position(|(other, ..)| *other == series)?;
+        Some(self.0.swap_remove(index).1)
+    }
+
+    /// Sets the values of the groups of a batch, which were taken before. Other values may be forgotten.
+    pub fn put(&mut self, values: Vec<(SeriesId, V)>) {
+        self.0.retain_mut(|(.., absences)| {
+            *absences += 1;
+            *absences < Self::ABSENCES_MAX
+        });
+        self.0.reserve_exact(values.len());
+        self.0.extend(values.into_iter().map(|(series, value)| (series, value, 0)));
+    }
+
+    /// Returns all values.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.0.iter().map(|(_, value, _)| value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_value_of_a_group_outlasts_a_few_batches_without_it() {
+        let (mut values, series) = (ByGroup::default(), SeriesId::new());
+        for (absences, expected) in [(7, Some(1)), (8, None)] {
+            values.put(vec![(series, 1)]);
+            (0..absences).for_each(|_| values.put(Vec::new()));
+            assert_eq!(values.take(series), expected);
+        }
     }
 }

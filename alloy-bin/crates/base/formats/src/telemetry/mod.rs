@@ -6,7 +6,7 @@
 //! | `samples.rs` | a batch of samples: one scrape of one target, with exemplars if there are any |
 //! | `lane.rs` | the lanes of series that move between the members of a cluster |
 //! | `lanes.rs` | a value for each target that sends batches |
-//! | `known_series.rs` | a batch whose series are known from an earlier one |
+//! | `known_series.rs` | samples whose series are known from an earlier batch |
 //! | `native_histogram.rs` | a sample that is a whole histogram |
 //! | `metadata.rs` | type, help and unit of a family of metrics |
 //! | `logs.rs` | a batch of log lines, grouped by stream |
@@ -34,7 +34,7 @@ mod work;
 
 pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
-pub use known_series::{ReadSeries, SeriesId};
+pub use known_series::{ByGroup, KnownSamples, Place, ReadSeries, SeriesId};
 pub use labels::{LabelName, Labels, LabelsRef};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use lanes::Lanes;

@@ -1,6 +1,9 @@
 //! A batch of samples, usually from one scrape of one target.
 
-use super::known_series::{KnownSeriesBatch, ReadSeries, SeriesId};
+use std::borrow::Cow;
+use std::sync::{Arc, OnceLock};
+
+use super::known_series::{KnownSamples, ReadSeries, SeriesId};
 use super::labels::{LabelName, Labels, LabelsRef, push_pair};
 use super::metadata::Metadata;
 use super::native_histogram::NativeHistogram;
@@ -15,7 +18,9 @@ pub struct SampleBatch {
     packed: Vec<u8>,
     samples: Vec<Packed>,
     extras: Vec<Extras>,
-    metadata: Vec<Metadata>,
+    /// `None`: there is none, or it is read with the labels.
+    metadata: Option<Arc<Vec<Metadata>>>,
+    late_exemplars: Vec<(Labels, Vec<Exemplar>)>,
     lane: u64,
     /// `None`: the lane has only one source.
     source: Option<u64>,
@@ -30,8 +35,9 @@ enum SeriesState {
     No,
     /// Later batches may have the same series.
     First(SeriesId),
-    /// The batch has the series of an earlier one, and no data of its own but its points.
-    Again(SeriesId, Box<KnownSeriesBatch>),
+    /// The batch consists of groups of series, and has no samples apart from them. The second field has the same samples
+    /// with their labels, once somebody needs them.
+    Groups(Vec<KnownSamples>, OnceLock<Box<SampleBatch>>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -95,9 +101,15 @@ impl SampleBatch {
     /// Returns a batch with the series of an earlier one, and with these times and values. `read` returns the series.
     /// This function is called only if somebody reads more of the batch than its points.
     pub fn again(lane: u64, series: SeriesId, points: Vec<(i64, f64)>, read: ReadSeries) -> Self {
+        SampleBatch::of_groups(lane, vec![KnownSamples::new(series, points, read)], None)
+    }
+
+    /// Returns a batch with the samples of these groups of series. Batches with the same metadata share it.
+    pub fn of_groups(lane: u64, groups: Vec<KnownSamples>, metadata: Option<Arc<Vec<Metadata>>>) -> Self {
         SampleBatch {
             lane,
-            series: SeriesState::Again(series, KnownSeriesBatch::new(points, read)),
+            metadata,
+            series: SeriesState::Groups(groups, OnceLock::new()),
             ..SampleBatch::default()
         }
     }
@@ -108,32 +120,72 @@ impl SampleBatch {
         self.series = SeriesState::First(series);
     }
 
+    /// Returns the samples by their groups of series. `None`: nothing is known about the series of other batches.
+    pub fn groups(&self) -> Option<Cow<'_, [KnownSamples]>> {
+        match &self.series {
+            SeriesState::No => None,
+            SeriesState::Groups(groups, _) => Some(Cow::Borrowed(groups)),
+            SeriesState::First(series) => {
+                let labels = Arc::new(self.clone());
+                let read = labels.clone();
+                let points = self.samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
+                let mut group =
+                    KnownSamples::new(*series, points, Arc::new(move || SampleBatch::clone(&read)));
+                let extras = (0..)
+                    .zip(self.iter())
+                    .filter_map(|(place, sample)| Some((place, sample.extras?.clone())));
+                group.extras = extras.collect();
+                Some(Cow::Owned(vec![group.with_labels(labels)]))
+            }
+        }
+    }
+
+    /// Returns the only group of the batch, if it has a plain sample for each series.
+    fn plain_group(&self) -> Option<&KnownSamples> {
+        let SeriesState::Groups(groups, _) = &self.series else { return None };
+        let [group] = groups.as_slice() else { return None };
+        (group.ended.is_empty() && group.extras.is_empty()).then_some(group)
+    }
+
     /// Returns the value that batches with the same series have, if it is known.
     pub fn series_id(&self) -> Option<SeriesId> {
-        match self.series {
-            SeriesState::No => None,
-            SeriesState::First(series) | SeriesState::Again(series, _) => Some(series),
+        if let SeriesState::First(series) = self.series {
+            Some(series)
+        } else {
+            Some(self.plain_group()?.series)
         }
     }
 
     /// Returns the times and values of a batch that was made by [`again`](SampleBatch::again).
     pub fn points(&self) -> Option<&[(i64, f64)]> {
-        if let SeriesState::Again(_, known_series) = &self.series { Some(&known_series.points) } else { None }
+        Some(&self.plain_group()?.points)
     }
 
     /// Returns the function that reads the series of such a batch.
     pub fn read_series(&self) -> Option<&ReadSeries> {
-        if let SeriesState::Again(_, known_series) = &self.series { Some(&known_series.read) } else { None }
+        Some(self.plain_group()?.read())
     }
 
     /// Returns false if nothing but the points of the batch was needed so far.
     pub fn was_read(&self) -> bool {
-        if let SeriesState::Again(_, known_series) = &self.series { known_series.was_read() } else { true }
+        let SeriesState::Groups(groups, _) = &self.series else { return true };
+        groups.iter().any(KnownSamples::was_read)
     }
 
     /// Returns the batch with its labels.
     fn whole(&self) -> &SampleBatch {
-        if let SeriesState::Again(_, known_series) = &self.series { known_series.whole() } else { self }
+        let SeriesState::Groups(groups, whole) = &self.series else { return self };
+        whole.get_or_init(|| {
+            let metadata = self.metadata.clone().or_else(|| groups.first()?.labels()?.metadata.clone());
+            let mut whole = SampleBatch { metadata, ..SampleBatch::new(self.lane) };
+            whole
+                .packed
+                .reserve(groups.iter().filter_map(KnownSamples::labels).map(|all| all.packed.len()).sum());
+            for (_, sample) in groups.iter().flat_map(KnownSamples::samples) {
+                whole.push_as(sample.labels, &sample);
+            }
+            Box::new(whole)
+        })
     }
 
     /// Prepares the batch for a change.
@@ -146,22 +198,19 @@ impl SampleBatch {
 
     #[cold]
     fn forget_series(&mut self) {
-        if let SeriesState::Again(_, known_series) = std::mem::take(&mut self.series) {
-            *self = SampleBatch { lane: self.lane, source: self.source, ..known_series.into_whole() };
-            self.series = SeriesState::No;
+        self.whole();
+        if let SeriesState::Groups(_, whole) = std::mem::take(&mut self.series) {
+            let whole = whole.into_inner().map_or_else(SampleBatch::default, |whole| *whole);
+            *self = SampleBatch { lane: self.lane, source: self.source, ..whole };
         }
     }
 
-    /// Sets the times and values of all samples. If their number is wrong, it is not known which series they belong to,
-    /// and the batch becomes empty.
-    pub(super) fn set_points(&mut self, points: &[(i64, f64)]) {
-        self.make_whole();
-        if self.len() != points.len() {
-            *self = SampleBatch::new(self.lane);
-        }
-        for (sample, (timestamp_ms, value)) in self.samples.iter_mut().zip(points) {
-            (sample.timestamp_ms, sample.value) = (*timestamp_ms, *value);
-        }
+    /// Removes all samples, and keeps their memory for the next ones.
+    pub fn clear(&mut self) {
+        self.series = SeriesState::No;
+        self.packed.clear();
+        self.samples.clear();
+        self.extras.clear();
     }
 
     /// Makes room for `times` as many samples as the batch has, if they are like these. A batch that grows
@@ -182,6 +231,7 @@ impl SampleBatch {
             samples,
             extras: Vec::new(),
             metadata: other.metadata.clone(),
+            late_exemplars: Vec::new(),
             lane,
             source,
             series: SeriesState::No,
@@ -288,12 +338,28 @@ impl SampleBatch {
     /// Adds the metadata of a family.
     pub fn add_metadata(&mut self, metadata: Metadata) {
         self.make_whole();
-        self.metadata.push(metadata);
+        Arc::make_mut(self.metadata.get_or_insert_default()).push(metadata);
     }
 
     /// Returns the metadata of the samples' families, as far as it is known.
     pub fn metadata(&self) -> &[Metadata] {
-        &self.whole().metadata
+        self.metadata.as_deref().or_else(|| self.whole().metadata.as_deref()).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the metadata that is known without reading labels. The next batch of a source mostly has the same pointer.
+    pub fn shared_metadata(&self) -> Option<&Arc<Vec<Metadata>>> {
+        self.metadata.as_ref()
+    }
+
+    /// Adds exemplars for a sample of an earlier batch. Prometheus sends exemplars after their samples.
+    pub fn add_late_exemplars(&mut self, series: Labels, exemplars: Vec<Exemplar>) {
+        self.make_whole();
+        self.late_exemplars.push((series, exemplars));
+    }
+
+    /// Returns the exemplars for samples of earlier batches, with their series.
+    pub fn late_exemplars(&self) -> &[(Labels, Vec<Exemplar>)] {
+        &self.late_exemplars
     }
 
     /// Returns the samples, in order.
@@ -310,19 +376,20 @@ impl SampleBatch {
 
     /// Returns the number of samples.
     pub fn len(&self) -> usize {
-        self.points().map_or(self.samples.len(), <[_]>::len)
+        match &self.series {
+            SeriesState::Groups(groups, _) => groups.iter().map(KnownSamples::len).sum(),
+            _ => self.samples.len(),
+        }
     }
 
-    /// Returns true if there are no samples.
+    /// Returns true if there are neither samples nor late exemplars.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.len() == 0 && self.late_exemplars.is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[test]
