@@ -1,41 +1,48 @@
-//! Remembers which series of a target's last batch were kept. The next batch mostly has the same series; then its labels
-//! are not read again.
+//! Remembers which series of a group were kept, so that the rules run once for each group, and its labels are not read again.
 
-use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::Relabeler;
-use alloy_formats::telemetry::{Lanes, SampleBatch, SeriesId};
+use alloy_formats::telemetry::{ByGroup, KnownSamples, Lanes, SampleBatch, SeriesId};
 
-/// The series of the last batch of each source.
+/// The results for the groups of each source.
 #[derive(Default)]
-pub(super) struct KnownSeries(Mutex<Lanes<KeptSeries>>);
+pub(super) struct KnownSeries(Mutex<Lanes<ByGroup<KeptSeries>>>);
 
+/// The series that the rules keep of a group.
 struct KeptSeries {
-    before: SeriesId,
-    after: SeriesId,
-    /// The places of the series that were kept.
-    kept: Box<[Range<u32>]>,
+    /// The identity of the group that they form.
+    series: SeriesId,
+    runs: Box<[Run]>,
+    /// The number of series before the rules.
+    count: usize,
+}
+
+/// Consecutive series that are kept.
+struct Run {
+    start: u32,
+    end: u32,
+    /// The place of the first one after the rules.
+    kept_start: u32,
 }
 
 impl KnownSeries {
-    /// Returns the points of the series that are kept, and the value that stands for these series.
-    fn keep(
-        &self,
-        lane: u64,
-        series: SeriesId,
-        points: &[(i64, f64)],
-        now: Instant,
-    ) -> Option<(SeriesId, Vec<(i64, f64)>)> {
-        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = lanes.get(lane, now).filter(|known| known.before == series)?;
-        let kept = known.kept.iter().map(|range| points.get(range.start as usize..range.end as usize));
-        Some((known.after, kept.collect::<Option<Vec<_>>>()?.concat()))
+    fn lock(&self) -> MutexGuard<'_, Lanes<ByGroup<KeptSeries>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note(&self, lane: u64, known: KeptSeries, now: Instant) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(lane, known, now);
+    /// Returns the number of series in all groups.
+    pub(super) fn series(&self) -> usize {
+        self.lock().values().flat_map(ByGroup::values).map(|kept| kept.count).sum()
+    }
+}
+
+impl KeptSeries {
+    /// Returns the place that a series has after the rules. `None`: it is dropped.
+    fn place(&self, before: u32) -> Option<u32> {
+        let run = self.runs.get(self.runs.partition_point(|run| run.end <= before))?;
+        Some(run.kept_start + before.checked_sub(run.start)?)
     }
 }
 
@@ -43,28 +50,73 @@ impl Relabeler {
     /// Does the same as [`relabel`](Relabeler::relabel). If the series of the batch are known from an earlier one, its
     /// labels are only read when somebody needs those of the result.
     pub fn relabel_known(self: &Arc<Self>, batch: &SampleBatch, now: Instant) -> SampleBatch {
-        let (source, Some(series)) = (batch.source(), batch.series_id()) else {
-            return self.relabel(batch, now);
-        };
-        if let Some((points, read)) = batch.points().zip(batch.read_series())
-            && let Some((after, kept)) = self.known.keep(source, series, points, now)
-        {
-            self.figures.known(points.len(), kept.len());
-            let (relabeler, read) = (self.clone(), read.clone());
-            let read = move || relabeler.relabel(&read(), Instant::now());
-            let mut kept = SampleBatch::again(batch.lane(), after, kept, Arc::new(read));
-            kept.set_source(source);
-            return kept;
+        let Some(groups) = batch.groups() else { return self.relabel(batch, now) };
+        let mut known = self.known.lock().remove(batch.source()).unwrap_or_default();
+        let (mut results, mut kept_groups, mut hits) = (Vec::new(), Vec::new(), 0);
+        for group in groups.iter() {
+            let (kept, labels) =
+                match known.take(group.series).filter(|kept| kept.count == group.points.len()) {
+                    Some(kept) => {
+                        hits += group.len();
+                        (kept, None)
+                    }
+                    None => {
+                        let Some(labels) = group.labels() else { continue };
+                        let (kept, labels) = self.apply_to_group(labels);
+                        (kept, Some(Arc::new(labels)))
+                    }
+                };
+            let samples = self.keep(group, &kept);
+            if !samples.is_empty() {
+                kept_groups.push(match labels {
+                    Some(labels) => samples.with_labels(labels),
+                    None => samples,
+                });
+            }
+            results.push((group.series, kept));
         }
-        let mut ranges: Vec<Range<u32>> = Vec::new();
-        let mut kept = self.relabel_and_tell(batch, now, |place| match ranges.last_mut() {
-            Some(last) if last.end as usize == place => last.end += 1,
-            _ => ranges.push(place as u32..place as u32 + 1),
-        });
-        let after = SeriesId::new();
-        kept.set_series_id(after);
-        self.known.note(source, KeptSeries { before: series, after, kept: ranges.into() }, now);
+        known.put(results);
+        self.known.lock().insert(batch.source(), known, now);
+        let mut kept = SampleBatch::of_groups(batch.lane(), kept_groups, batch.shared_metadata().cloned());
+        kept.set_source(batch.source());
+        self.figures.count(batch.len(), hits, kept.len());
         kept
+    }
+
+    /// Does the same as [`relabel`](Relabeler::relabel) for series that do not come again: without the cache and the counters.
+    pub fn relabel_once(&self, batch: &SampleBatch) -> SampleBatch {
+        self.apply_to_group(batch).1
+    }
+
+    /// Runs the rules on the series of a new group. This bypasses the cache of single series, which would keep their labels.
+    fn apply_to_group(&self, series: &SampleBatch) -> (KeptSeries, SampleBatch) {
+        let (mut labels, mut runs) = (SampleBatch::with_room_of(series), Vec::<Run>::new());
+        for (place, sample) in (0..).zip(series.iter()) {
+            let outcome = self.outcome(sample.labels);
+            let Some(kept) = outcome.labels(sample.labels) else { continue };
+            match runs.last_mut() {
+                Some(last) if last.end == place => last.end += 1,
+                _ => runs.push(Run { start: place, end: place + 1, kept_start: labels.len() as u32 }),
+            }
+            labels.push_as(kept, &sample);
+        }
+        (KeptSeries { series: SeriesId::new(), runs: runs.into(), count: series.len() }, labels)
+    }
+
+    /// Returns the samples of the series that are kept.
+    fn keep(self: &Arc<Self>, group: &KnownSamples, kept: &KeptSeries) -> KnownSamples {
+        let mut points = Vec::with_capacity(group.points.len());
+        for run in &kept.runs {
+            points.extend_from_slice(&group.points[run.start as usize..run.end as usize]);
+        }
+        let (relabeler, read) = (self.clone(), group.read().clone());
+        let read = move || relabeler.relabel_cached(&read(), Instant::now()).0;
+        let mut samples = KnownSamples::new(kept.series, points, Arc::new(read));
+        samples.ended = group.ended.iter().filter_map(|place| kept.place(*place)).collect();
+        let extras =
+            group.extras.iter().filter_map(|(place, extras)| Some((kept.place(*place)?, extras.clone())));
+        samples.extras = extras.collect();
+        samples
     }
 }
 
@@ -117,7 +169,7 @@ mod tests {
             assert_eq!(text(&again), expected(turn));
         }
         let processed = relabeler.figures.processed.load(Ordering::Relaxed);
-        assert!(processed >= 27, "{processed}");
+        assert_eq!(processed, 27, "reading the labels later counts nothing");
         let other = SampleBatch::again(3, SeriesId::new(), vec![(9, 1.0); 9], read);
         assert_eq!(
             relabeler.relabel_known(&other, Instant::now()).len(),

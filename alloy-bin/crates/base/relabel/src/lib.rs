@@ -7,7 +7,7 @@
 //! | `pattern.rs` | a regular expression in Go's syntax, anchored at both ends |
 //! | `explained.rs` | the effect of each rule on one set of labels, for status pages |
 //! | `series_cache.rs` | the result for each series, so that the rules run only once per series |
-//! | `known_series.rs` | batches with the series of an earlier one |
+//! | `known_series.rs` | the results for groups of series that come again |
 //!
 //! Source: <https://prometheus.io/docs/prometheus/latest/configuration/configuration/#relabel_config>.
 //! Invariant: this crate depends on no component and no async runtime.
@@ -24,7 +24,7 @@ pub use alloy_go_compat::regex::go_regex;
 pub use explained::{Explained, Labels, Step};
 pub use label_set::LabelSet;
 pub use rules::Rules;
-pub use series_cache::{CacheLimit, Relabeler};
+pub use series_cache::{CacheLimit, Outcome, Relabeler};
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,12 @@
 //! A cache of the result for each series, so that the rules run only once per series.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::known_series::KnownSeries;
 use super::{LabelSet, Rules};
+use alloy_formats::ByHash;
 use alloy_formats::telemetry::{Labels, LabelsRef, STALE_NAN, SampleBatch, metrics};
 
 /// The number of locks. Batches of different targets seldom wait for each other. A series always
@@ -58,26 +57,42 @@ metrics! {
 }
 
 impl RelabelMetrics {
-    /// Counts the samples of a batch whose series are known, and those that were kept.
-    pub(super) fn known(&self, processed: usize, written: usize) {
+    /// Counts the samples of a batch, those whose results were known, and those that were kept.
+    pub(super) fn count(&self, processed: usize, hits: usize, written: usize) {
         self.processed.fetch_add(processed as u64, Relaxed);
-        self.hits.fetch_add(processed as u64, Relaxed);
+        self.hits.fetch_add(hits as u64, Relaxed);
+        self.misses.fetch_add((processed - hits) as u64, Relaxed);
         self.written.fetch_add(written as u64, Relaxed);
     }
 }
 
 /// The result of the rules for a series.
-enum Outcome {
+#[derive(Debug)]
+pub enum Outcome {
+    /// The series keeps its labels.
     Same,
+    /// The series is dropped.
     Dropped,
+    /// The series gets these labels.
     Changed(Labels),
+}
+
+impl Outcome {
+    /// Returns the labels of the series that had those of `before`. `None`: it is dropped.
+    pub fn labels<'a>(&'a self, before: LabelsRef<'a>) -> Option<LabelsRef<'a>> {
+        match self {
+            Outcome::Same => Some(before),
+            Outcome::Changed(labels) => Some(labels.as_ref()),
+            Outcome::Dropped => None,
+        }
+    }
 }
 
 /// One part of the cache, with the CLOCK algorithm: a hand goes round, passes over entries that
 /// were seen since its last visit, and removes one that was not.
 #[derive(Default)]
 struct Shard {
-    places: HashMap<u64, u32, BuildHasherDefault<Identity>>,
+    places: ByHash<u32>,
     slots: Vec<Slot>,
     hand: usize,
     swept: Option<Instant>,
@@ -102,25 +117,27 @@ impl Relabeler {
         &self.rules
     }
 
-    /// Returns the number of series in the cache.
+    /// Returns the number of series whose results are known.
     pub fn remembered(&self) -> usize {
-        self.entries.load(Relaxed)
+        self.entries.load(Relaxed) + self.known.series()
     }
 
     /// Returns the samples whose series are kept, with their new labels. A series without any
     /// labels left is dropped. A staleness marker, which ends a series, is treated like the other
     /// samples of the series; then the series is removed from the cache.
     pub fn relabel(&self, batch: &SampleBatch, now: Instant) -> SampleBatch {
-        self.relabel_and_tell(batch, now, |_| {})
+        let (mut kept, hits) = self.relabel_cached(batch, now);
+        for (series, exemplars) in batch.late_exemplars() {
+            if let Some(labels) = self.outcome(series.as_ref()).labels(series.as_ref()) {
+                kept.add_late_exemplars(labels.to_owned(), exemplars.clone());
+            }
+        }
+        self.figures.count(batch.len(), hits, kept.len());
+        kept
     }
 
-    /// Relabels the samples, and calls `keep` with the place of each one that is kept.
-    pub(super) fn relabel_and_tell(
-        &self,
-        batch: &SampleBatch,
-        now: Instant,
-        mut keep: impl FnMut(usize),
-    ) -> SampleBatch {
+    /// Relabels the samples without counting them. The result also contains the number of hits.
+    pub(super) fn relabel_cached(&self, batch: &SampleBatch, now: Instant) -> (SampleBatch, usize) {
         let mut kept = SampleBatch::with_room_of(batch);
         let (mut hits, mut change) = (0, 0);
         let index = batch.lane() % SHARDS as u64;
@@ -130,7 +147,7 @@ impl Relabeler {
             self.figures.expired.fetch_add(expired as u64, Relaxed);
             change -= expired as isize;
         }
-        for (number, sample) in batch.iter().enumerate() {
+        for sample in batch.iter() {
             let series = sample.labels.fingerprint();
             let place = match shard.places.get(&series) {
                 Some(place) => {
@@ -146,14 +163,8 @@ impl Relabeler {
             };
             let slot = &mut shard.slots[place];
             slot.seen = true;
-            let labels = match &slot.outcome {
-                Outcome::Same => Some(sample.labels),
-                Outcome::Changed(labels) => Some(labels.as_ref()),
-                Outcome::Dropped => None,
-            };
-            if let Some(labels) = labels {
+            if let Some(labels) = slot.outcome.labels(sample.labels) {
                 kept.push_as(labels, &sample);
-                keep(number);
             }
             if sample.value.to_bits() == STALE_NAN.to_bits() {
                 shard.remove(place);
@@ -164,15 +175,11 @@ impl Relabeler {
         // The sum over all shards never goes below zero, because each shard subtracts only entries
         // that it has added.
         self.entries.fetch_add(change as usize, Relaxed);
-        let figures = &self.figures;
-        figures.processed.fetch_add(batch.len() as u64, Relaxed);
-        figures.written.fetch_add(kept.len() as u64, Relaxed);
-        figures.hits.fetch_add(hits, Relaxed);
-        figures.misses.fetch_add(batch.len() as u64 - hits, Relaxed);
-        kept
+        (kept, hits)
     }
 
-    fn outcome(&self, series: LabelsRef<'_>) -> Outcome {
+    /// Runs the rules on one series, without the cache.
+    pub fn outcome(&self, series: LabelsRef<'_>) -> Outcome {
         let added = self.added.iter().filter(|(name, _)| series.get(name).is_none());
         let mut labels = LabelSet::new(series.iter().chain(added));
         if !self.rules.apply(&mut labels) {
@@ -233,23 +240,5 @@ impl Shard {
         self.slots.shrink_to(self.slots.len() * 2);
         self.places.shrink_to(self.slots.len() * 2);
         before - self.slots.len()
-    }
-}
-
-/// A hasher that returns the key, which is already a good hash.
-#[derive(Default)]
-struct Identity(u64);
-
-impl Hasher for Identity {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.0 = self.0.rotate_left(8) ^ u64::from(*byte));
-    }
-
-    fn write_u64(&mut self, key: u64) {
-        self.0 = key;
     }
 }
