@@ -32,6 +32,9 @@ pub(super) const CONSUMER: &str = "series";
 /// each has its own limit in between, so that they do not end together. With this factor they and their
 /// copies take a sixth of the log.
 const WINDOW_FACTOR: u64 = 16;
+/// A base is given up when the log has grown by this many times the size of all bases without a record of its series.
+/// Otherwise the bases of series that have ended would lengthen the window without a limit.
+const IDLE_FACTOR: u64 = 4;
 /// The part of the log's size by which it may grow until then. The bases and what lies between them
 /// take twice as much at most.
 const LOG_PART: u64 = 5;
@@ -47,6 +50,8 @@ pub(super) const COMPLETE_BYTES: u64 = if cfg!(test) { 0 } else { 16 << 20 };
 /// Maximum number of bases, and of fingerprints that were seen once. A base takes about 80 bytes of
 /// memory. A million series are some 3,000 bases, or 40,000 if each target has only 25 series.
 const BASES_MAX: usize = 200_000;
+/// Maximum number of records that may still become bases although their series came only once.
+const FIRST_MAX: usize = 10_000;
 /// Maximum size of the bodies that wait in memory for the sender.
 const BODIES_BYTES: usize = 2 << 20;
 
@@ -72,6 +77,8 @@ pub(super) struct State {
     /// The fingerprints that were seen once. A record becomes a base only when its series come again:
     /// some sources never send the same series together twice.
     seen: HashSet<u128>,
+    /// The first records of some of these. If their series come again soon, they become bases, which saves a complete record.
+    first: HashMap<u128, Base>,
     /// The bytes of all bases.
     base_bytes: u64,
     /// The bytes of all records since the start, and the value at which the limits are checked again.
@@ -93,9 +100,13 @@ struct Base {
     position: Position,
     copy: Option<Position>,
     bytes: u64,
+    /// The number of series that the base and its copy both have. Later records lack the series that have ended.
+    items: u32,
     /// The value of `State::log_bytes` and the time when the record was written.
     log_bytes: u64,
     stamp_ms: u64,
+    /// The value of `State::log_bytes` when its series came last.
+    used: u64,
 }
 
 impl Bases {
@@ -123,9 +134,12 @@ impl State {
         if self.log_bytes >= self.next_check {
             let window = self.window(limits);
             let log_bytes = self.log_bytes;
+            let idle_max = (IDLE_FACTOR * self.base_bytes).max(limits.segment_bytes);
             let seen = &mut self.seen;
+            self.first.retain(|_, first| log_bytes - first.used <= idle_max);
             self.known.retain(|fingerprint, base| {
-                let is_usable = base.is_usable(*fingerprint, window, log_bytes, limits.age_ms, now_ms);
+                let is_usable = base.is_usable(*fingerprint, window, log_bytes, limits.age_ms, now_ms)
+                    && log_bytes - base.used <= idle_max;
                 if !is_usable {
                     seen.insert(*fingerprint);
                 }
@@ -144,10 +158,12 @@ impl State {
     pub(super) fn refers(&self, piece: &Piece, position: Position, limits: Limits, now_ms: u64) -> Refers {
         let Some(series) = &piece.series else { return Refers::Floor(self.floor) };
         let window = self.window(limits);
-        let base = self
-            .known
-            .get(&series.fingerprint)
-            .filter(|base| base.is_usable(series.fingerprint, window, self.log_bytes, limits.age_ms, now_ms));
+        // IMPORTANT: records below the floor may have been freed.
+        let first = || self.first.get(&series.fingerprint).filter(|first| first.position >= self.floor);
+        let base = self.known.get(&series.fingerprint).or_else(first).filter(|base| {
+            piece.items <= base.items
+                && base.is_usable(series.fingerprint, window, self.log_bytes, limits.age_ms, now_ms)
+        });
         let refers = base.and_then(|base| match base.copy {
             Some(_) => Some(Refers::Base(base.position)),
             None => u16::try_from(position - base.position).ok().map(Refers::CopyOf),
@@ -168,6 +184,15 @@ impl State {
         let Some(series) = piece.series.as_ref().filter(|_| self.log_bytes > limits.complete_bytes) else {
             return;
         };
+        if let Some(first) =
+            self.first.remove(&series.fingerprint).filter(|_| matches!(refers, Refers::CopyOf(_)))
+        {
+            self.seen.remove(&series.fingerprint);
+            self.add(series.fingerprint, first);
+        }
+        if let Some(base) = self.known.get_mut(&series.fingerprint) {
+            base.used = self.log_bytes;
+        }
         if let Refers::Base(_) = refers {
             if self.bodies_bytes + piece.body.len() <= BODIES_BYTES {
                 self.bodies_bytes += piece.body.len();
@@ -178,24 +203,30 @@ impl State {
         if let Refers::CopyOf(distance) = refers {
             let base = self.known.get_mut(&series.fingerprint);
             if let Some(base) = base.filter(|base| base.position + u64::from(distance) == position) {
-                base.copy = Some(position);
+                (base.copy, base.items) = (Some(position), piece.items);
             }
             return;
         }
-        let is_known = self.known.contains_key(&series.fingerprint);
-        if !is_known && !self.seen.remove(&series.fingerprint) {
-            if self.seen.len() >= BASES_MAX {
-                self.seen.clear();
-            }
-            self.seen.insert(series.fingerprint);
-            return;
+        let (items, log_bytes) = (piece.items, self.log_bytes);
+        let base = Base { position, copy: None, bytes, items, log_bytes, stamp_ms: now_ms, used: log_bytes };
+        if self.known.contains_key(&series.fingerprint) || self.seen.remove(&series.fingerprint) {
+            return self.add(series.fingerprint, base);
         }
+        if self.seen.len() >= BASES_MAX {
+            self.seen.clear();
+        }
+        self.seen.insert(series.fingerprint);
+        if self.first.len() < FIRST_MAX {
+            self.first.insert(series.fingerprint, base);
+        }
+    }
+
+    fn add(&mut self, fingerprint: u128, base: Base) {
         if self.known.len() >= BASES_MAX {
             self.forget();
         }
-        let base = Base { position, copy: None, bytes, log_bytes: self.log_bytes, stamp_ms: now_ms };
-        self.base_bytes += bytes;
-        if let Some(before) = self.known.insert(series.fingerprint, base) {
+        self.base_bytes += base.bytes;
+        if let Some(before) = self.known.insert(fingerprint, base) {
             self.base_bytes -= before.bytes;
         }
     }
@@ -203,6 +234,7 @@ impl State {
     /// Makes all series be written anew.
     pub(super) fn forget(&mut self) {
         self.seen.extend(self.known.drain().map(|(fingerprint, _)| fingerprint));
+        self.first.clear();
         self.base_bytes = 0;
     }
 
@@ -334,6 +366,30 @@ mod tests {
         // Half of a segment is 52 records. The fingerprint decides which part of them is the limit.
         let last = (12..100).take_while(|position| refers(*position, 10_001) == Refers::Base(9)).last();
         assert!((30..60).contains(&last.expect("one")), "{last:?}");
+    }
+
+    #[test]
+    fn the_first_record_of_new_series_becomes_their_base_if_an_older_base_keeps_it() {
+        let (mut state, round) = (State::default(), Arc::default());
+        let mut refers = |fingerprint, items, position| {
+            stage_within(LIMITS, &mut state, &round, &Piece { items, ..piece(fingerprint) }, position, 0)
+        };
+        assert_eq!([1, 2, 3].map(|position| refers(7, 1, position))[2], Refers::CopyOf(1));
+        assert_eq!(refers(8, 5, 4), Refers::Floor(2));
+        assert_eq!(refers(8, 4, 5), Refers::CopyOf(1));
+        assert_eq!(refers(8, 3, 6), Refers::Base(4));
+        assert_eq!(refers(8, 5, 7), Refers::Floor(2), "the copy lacks one of these series");
+    }
+
+    #[test]
+    fn bases_of_series_that_have_ended_do_not_add_up() {
+        let limits = Limits { log_bytes: 1 << 40, age_ms: None, ..LIMITS };
+        let (mut state, round) = (State::default(), Arc::default());
+        for position in 0..20_000 {
+            // Each series comes in six records.
+            stage_within(limits, &mut state, &round, &piece((position / 6).into()), position, 0);
+        }
+        assert!(state.known.len() < 200, "{} bases", state.known.len());
     }
 
     #[test]

@@ -259,6 +259,8 @@ impl Outbox {
     /// Stores the pieces of a batch that a component has got, under the conditions of its [`Attempt`].
     async fn store(&self, pieces: &[Piece]) -> Result<(), Error> {
         let (log, attempt) = (&self.endpoint_log, Attempt::current());
+        let options = &self.sender.options;
+        let pieces = &*options.batching.form.fitting(pieces, options.log.batch_bytes());
         if log.is_optional() {
             let stored = self.accept_what_fits(pieces).await;
             // If the log is closed, the component's successor gets the batch.

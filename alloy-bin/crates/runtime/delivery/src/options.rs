@@ -1,5 +1,6 @@
 //! Everything that a component configures for an endpoint.
 
+use std::borrow::Cow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Uri};
 
 use super::Clearance;
+use super::Piece;
 use alloy_formats::{Part, SpliceError};
 use alloy_http::HttpClientOptions;
 
@@ -127,6 +129,31 @@ pub struct Form {
     /// The size of a body that counts for the limits of requests and of data in flight: either all
     /// its bytes, or its size after decompression.
     pub weigh: fn(&Bytes) -> usize,
+}
+
+impl Form {
+    /// Halves the pieces with more than `bytes_max` bytes until each part fits or is a single item. The lines of a shared file
+    /// stay together, because members agree on whole records.
+    pub fn fitting<'p>(&self, pieces: &'p [Piece], bytes_max: usize) -> Cow<'p, [Piece]> {
+        let is_large = |piece: &Piece| piece.body.len() > bytes_max && piece.origin.is_none();
+        if !pieces.iter().any(is_large) {
+            return Cow::Borrowed(pieces);
+        }
+        let (mut fitting, mut rest) = (Vec::new(), Vec::from_iter(pieces.iter().rev().cloned()));
+        while let Some(piece) = rest.pop() {
+            let Some([left, right]) = is_large(&piece).then(|| (self.split)(&piece.body)).flatten() else {
+                fitting.push(piece);
+                continue;
+            };
+            rest.extend([right, left].map(|Part { body, items }| Piece {
+                body,
+                items,
+                series: None,
+                ..piece.clone()
+            }));
+        }
+        Cow::Owned(fitting)
+    }
 }
 
 /// A body format that not every endpoint takes.

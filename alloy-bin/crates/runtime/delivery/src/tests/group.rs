@@ -49,3 +49,18 @@ async fn an_optional_log_drops_what_has_no_room_unless_it_is_closed() {
     small.endpoint_log.close().await;
     assert!(matches!(bounded(group.accept_all(&[large_record(0)])).await, Err(Error::Failed(_))));
 }
+
+#[tokio::test]
+async fn a_piece_that_is_too_large_for_the_log_is_stored_in_parts() {
+    let world = World::new().await;
+    let group = Group::new(vec![(world.open().await, ())], Vec::new());
+    let bodies: Vec<Bytes> = (0..200).map(|number| large_record(number).body).collect();
+    let large = Piece { items: 400, body: join(&bodies).unwrap(), ..large_record(199) };
+    assert!(large.body.len() > world.options.log.batch_bytes());
+    group.accept_all(&[large]).await.unwrap();
+    let figures = group.iter().next().unwrap().0.figures();
+    assert_eq!(
+        [&figures.accepted_items, &figures.rejected_items].map(|count| count.load(Ordering::Relaxed)),
+        [400, 0]
+    );
+}
