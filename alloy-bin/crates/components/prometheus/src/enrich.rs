@@ -59,6 +59,10 @@ impl ActiveSettings {
                 None => enriched.push_as(labels, &sample),
             }
         }
+        for (series, exemplars) in batch.late_exemplars() {
+            let labels = self.enrichment.apply(|name| series.get(name), || series.iter());
+            enriched.add_late_exemplars(labels.unwrap_or_else(|| series.clone()), exemplars.clone());
+        }
         enriched
     }
 }

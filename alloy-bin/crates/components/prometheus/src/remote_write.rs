@@ -3,8 +3,9 @@
 
 mod arguments;
 mod families;
+mod last_records;
 mod order;
-mod prepared;
+mod record;
 mod series;
 mod shaping;
 mod taken;
@@ -202,9 +203,8 @@ impl Sink for Endpoints {
     }
 
     async fn store(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-        // The metadata of known series was noted with an earlier batch.
-        if batch.points().is_none() {
-            self.families.note(batch.metadata(), Instant::now());
+        if let Some(metadata) = batch.shared_metadata() {
+            self.families.note_shared(metadata, Instant::now());
         }
         let mut made = Made::default();
         let make = |(outbox, state): &(Outbox, EndpointState)| {

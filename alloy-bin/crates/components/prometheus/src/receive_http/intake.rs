@@ -30,7 +30,7 @@ metrics! {
         samples: AtomicU64 = counter("prometheus_forwarded_samples_total"),
         /// Bytes of bodies as they came.
         bytes: AtomicU64 = counter("alloy_receive_http_received_bytes_total"),
-        /// Exemplars that came without a sample of their series, or with too long labels.
+        /// Exemplars with invalid or too long labels.
         lost_exemplars: AtomicU64 = counter("alloy_receive_http_lost_exemplars_total"),
     }
 }

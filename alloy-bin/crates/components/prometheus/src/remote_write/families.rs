@@ -1,8 +1,8 @@
 //! The metadata of metric families, for endpoints that receive it separately from the samples
 //! (remote-write 1.0).
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -22,15 +22,37 @@ const LANE: u64 = 0;
 /// The families of all targets, each stored once. If targets describe a family differently, the
 /// last description counts.
 #[derive(Default)]
-pub(super) struct Families(Mutex<BTreeMap<String, (Metadata, Instant)>>);
+pub(super) struct Families {
+    known: Mutex<BTreeMap<String, (Metadata, Instant)>>,
+    recent: Mutex<Recent>,
+}
+
+/// The lists of metadata that were noted since a time, by their addresses. The weak pointers keep these from being reused.
+#[derive(Default)]
+struct Recent {
+    lists: HashMap<usize, Weak<Vec<Metadata>>>,
+    since: Option<Instant>,
+}
 
 impl Families {
+    /// Remembers metadata that later batches may share. The same list is read once a minute.
+    pub(super) fn note_shared(&self, metadata: &Arc<Vec<Metadata>>, now: Instant) {
+        let mut recent = self.recent.lock().expect("no code panics while holding it");
+        if recent.since.is_none_or(|since| now.saturating_duration_since(since) > Duration::from_secs(60)) {
+            *recent = Recent { lists: HashMap::new(), since: Some(now) };
+        }
+        if recent.lists.insert(Arc::as_ptr(metadata).addr(), Arc::downgrade(metadata)).is_none() {
+            drop(recent);
+            self.note(metadata, now);
+        }
+    }
+
     /// Remembers the metadata of a page.
-    pub(super) fn note(&self, metadata: &[Metadata], now: Instant) {
+    fn note(&self, metadata: &[Metadata], now: Instant) {
         if metadata.is_empty() {
             return;
         }
-        let mut known = self.0.lock().expect("no code panics while holding it");
+        let mut known = self.known.lock().expect("no code panics while holding it");
         for about in metadata {
             let has_room = known.len() < FAMILIES_MAX;
             match known.get_mut(&about.family) {
@@ -47,7 +69,7 @@ impl Families {
     /// Encodes all families as records with at most `max` families each, and returns their number
     /// too. Families that were not seen for an hour are discarded.
     pub(super) fn pieces(&self, max: usize, now: Instant) -> (Vec<Piece>, usize) {
-        let mut known = self.0.lock().expect("no code panics while holding it");
+        let mut known = self.known.lock().expect("no code panics while holding it");
         known.retain(|_, (_, noted)| now.duration_since(*noted) < MEMORY);
         let all: Vec<Metadata> = known.values().map(|(about, _)| about.clone()).collect();
         drop(known);

@@ -4,56 +4,34 @@
 //! identifiers of most containers. If series with the same identifier are neighbours, a record has few of them: pages of
 //! cAdvisor and kube-state-metrics take half as many bytes or less.
 
-use std::ops::Range;
-
 use super::series::RUN_MIN;
 use alloy_formats::telemetry::{LabelsRef, Sample};
 
 /// The length from which a label with its name is a long identifier.
 const IDENTIFIER_BYTES: usize = 32;
 
-/// The order of the samples in the records of a batch: the position that each one has in the batch.
-pub(super) struct Order(Box<[u32]>);
-
-impl Order {
-    /// Puts series with the same identifier next to each other. Otherwise, and without identifiers, samples stay in the order
-    /// of the batch, for which the result is `None`.
-    pub(super) fn group<'a>(samples: &mut Vec<Sample<'a>>) -> Option<Self> {
-        if samples.len() <= RUN_MIN {
-            // One record has them all.
-            return None;
-        }
-        let shared = shared_labels(samples);
-        let identifier = |sample: &Sample<'a>| {
+/// Puts series with the same identifier next to each other; otherwise samples keep their order. Each sample comes with its
+/// place, and the result has the places and the samples in the new order.
+pub(super) fn sort_by_identifier<'a>(mut samples: Vec<(u32, Sample<'a>)>) -> (Vec<u32>, Vec<Sample<'a>>) {
+    // Otherwise one record has them all.
+    if samples.len() > RUN_MIN {
+        let shared = shared_labels(&samples);
+        samples.sort_by_cached_key(|(_, sample)| {
             let own =
                 pairs(sample.labels).filter(|pair| pair.len() >= IDENTIFIER_BYTES && !shared.contains(pair));
             own.max_by_key(|pair| pair.len()).unwrap_or_default()
-        };
-        let mut order: Vec<u32> = (0..samples.len() as u32).collect();
-        order.sort_by_cached_key(|position| identifier(&samples[*position as usize]));
-        if order.is_sorted() {
-            return None;
-        }
-        *samples = order.iter().map(|position| samples[*position as usize]).collect();
-        Some(Order(order.into()))
+        });
     }
-
-    /// Returns the points of the samples in this range of the records. `points` are in the order of the batch. `None`: they
-    /// are too few.
-    pub(super) fn choose(&self, range: Range<usize>, points: &[(i64, f64)]) -> Option<Vec<(i64, f64)>> {
-        self.0.get(range)?.iter().map(|position| points.get(*position as usize).copied()).collect()
-    }
-
-    /// Returns the number of bytes that this takes in memory.
-    pub(super) fn bytes(&self) -> usize {
-        size_of_val::<[u32]>(&self.0)
-    }
+    samples.into_iter().unzip()
 }
 
-/// Returns the labels that all samples have, which mostly are the target's own.
-fn shared_labels<'a>(samples: &[Sample<'a>]) -> Vec<&'a [u8]> {
-    let mut shared: Vec<_> = samples.first().map(|first| pairs(first.labels).collect()).unwrap_or_default();
-    for sample in samples {
+/// Returns the long labels that all samples have, which mostly are the target's own.
+fn shared_labels<'a>(samples: &[(u32, Sample<'a>)]) -> Vec<&'a [u8]> {
+    let mut shared: Vec<_> =
+        samples.first().map(|(_, first)| pairs(first.labels).collect()).unwrap_or_default();
+    // Only identifiers matter.
+    shared.retain(|label| label.len() >= IDENTIFIER_BYTES);
+    for (_, sample) in samples {
         shared.retain(|label| pairs(sample.labels).any(|other| other == *label));
     }
     shared
@@ -87,22 +65,18 @@ mod tests {
     #[test]
     fn series_with_the_same_identifier_are_neighbours() {
         let batch = batch(["f5898dc6-c232-b148-9e79-76ee3c6db917", "7400d28d-a526-18da-a08a-04520f6a3597"]);
-        let mut samples: Vec<_> = batch.iter().collect();
-        let order = Order::group(&mut samples).expect("another order");
-        let second_first = (0..200).map(|pair| 2 * pair + 1).chain((0..200).map(|pair| 2 * pair));
-        assert!(samples.iter().map(|sample| sample.timestamp_ms).eq(second_first));
-        let points: Vec<_> = (0..400).map(|time| (time, 0.5)).collect();
-        assert_eq!(order.choose(199..201, &points), Some(vec![(399, 0.5), (0, 0.5)]));
-        assert_eq!(order.choose(199..201, &points[..399]), None);
-        assert_eq!(order.choose(399..401, &points), None);
+        let (places, samples) = sort_by_identifier((0..).zip(batch.iter()).collect());
+        let second_first: Vec<u32> =
+            (0..200).map(|pair| 2 * pair + 1).chain((0..200).map(|pair| 2 * pair)).collect();
+        assert_eq!(places, second_first);
+        assert!(samples.iter().map(|sample| sample.timestamp_ms as u32).eq(second_first));
     }
 
     #[test]
     fn samples_without_identifiers_keep_their_order() {
         let batch = batch(["2", "1"]);
-        let mut samples: Vec<_> = batch.iter().collect();
-        assert!(Order::group(&mut samples).is_none());
-        assert!(samples.iter().map(|sample| sample.timestamp_ms).eq(0..400));
-        assert!(Order::group(&mut Vec::new()).is_none());
+        let (places, _) = sort_by_identifier((0..).zip(batch.iter()).collect());
+        assert!(places.into_iter().eq(0..400));
+        assert!(sort_by_identifier(Vec::new()).0.is_empty());
     }
 }

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Range;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use twox_hash::{XxHash3_64, XxHash3_128};
 
@@ -38,33 +39,36 @@ impl Key {
     }
 }
 
-/// A hash of each series of a batch.
-pub(super) struct Hashes {
-    each: Vec<u64>,
-    /// A hash of everything else that decides what a record contains besides points.
-    common: u64,
+/// Returns a fingerprint that no other record of this process has.
+pub(super) fn unique_fingerprint() -> u128 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    XxHash3_128::oneshot_with_seed(KEY.seed, &NEXT.fetch_add(1, Ordering::Relaxed).to_le_bytes())
 }
 
+/// A hash of each series of a batch.
+pub(super) struct Hashes(Vec<u64>);
+
 impl Hashes {
-    pub(super) fn new(samples: &[Sample<'_>], message: Message, metadata: &[Metadata], lane: u64) -> Self {
+    pub(super) fn new(samples: &[Sample<'_>]) -> Self {
         let key = &*KEY;
-        let hash = |bytes: &[u8]| key.hash(bytes);
-        let each = samples.iter().map(|sample| hash(sample.labels.packed())).collect();
-        let mut common = vec![lane, message as u64];
-        // In version 2.0, records have the metadata of their series.
-        for about in metadata.iter().filter(|_| message == Message::Second) {
-            let texts = [&about.family, &about.help, &about.unit];
-            common.extend(texts.map(|text| hash(text.as_bytes())));
-            common.push(about.metric_type as u64);
+        Hashes(samples.iter().map(|sample| key.hash(sample.labels.packed())).collect())
+    }
+
+    /// Returns a hash of everything that decides what a record contains, apart from series and points.
+    pub(super) fn context(source: u64, message: Message, metadata: &[Metadata]) -> u64 {
+        let mut context = vec![source, message as u64];
+        for about in metadata {
+            context.extend([&about.family, &about.help, &about.unit].map(|text| KEY.hash(text.as_bytes())));
+            context.push(about.metric_type as u64);
         }
-        Hashes { each, common: hash(&bytes(&common)) }
+        KEY.hash(&bytes(&context))
     }
 
     /// Divides the batch into records with at most `max` samples.
     pub(super) fn runs(&self, max: usize) -> impl Iterator<Item = Range<usize>> {
         let mut start = 0;
         std::iter::from_fn(move || {
-            let rest = self.each.get(start..).filter(|rest| !rest.is_empty())?;
+            let rest = self.0.get(start..).filter(|rest| !rest.is_empty())?;
             let begins_next = |hash: &u64| hash.is_multiple_of(RUN_STEP);
             let next =
                 rest.iter().skip(RUN_MIN).position(begins_next).map_or(rest.len(), |next| next + RUN_MIN);
@@ -74,15 +78,11 @@ impl Hashes {
         })
     }
 
-    /// Returns a hash of the series of a record. Records with exemplars or native histograms have none,
-    /// because they are always complete.
-    pub(super) fn fingerprint(&self, run: Range<usize>, samples: &[Sample<'_>]) -> Option<u128> {
-        if samples.iter().any(|sample| sample.extras.is_some()) {
-            return None;
-        }
-        let mut series = bytes(&self.each[run]);
-        series.extend_from_slice(&self.common.to_le_bytes());
-        Some(XxHash3_128::oneshot_with_seed(KEY.seed, &series))
+    /// Returns a hash of the series of a record.
+    pub(super) fn fingerprint(&self, run: Range<usize>, context: u64) -> u128 {
+        let mut series = bytes(&self.0[run]);
+        series.extend_from_slice(&context.to_le_bytes());
+        XxHash3_128::oneshot_with_seed(KEY.seed, &series)
     }
 }
 
@@ -103,12 +103,10 @@ mod tests {
 
     fn fingerprints(batch: &SampleBatch, message: Message, metadata: &[Metadata]) -> Vec<u128> {
         let samples: Vec<_> = batch.iter().collect();
-        let hashes = Hashes::new(&samples, message, metadata, batch.lane());
+        let (hashes, context) = (Hashes::new(&samples), Hashes::context(batch.lane(), message, metadata));
         let runs: Vec<_> = hashes.runs(2000).collect();
         assert_eq!(runs.iter().map(ExactSizeIterator::len).sum::<usize>(), samples.len());
-        runs.into_iter()
-            .map(|run| hashes.fingerprint(run.clone(), &samples[run]).expect("plain samples"))
-            .collect()
+        runs.into_iter().map(|run| hashes.fingerprint(run, context)).collect()
     }
 
     #[test]
@@ -123,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_counts_only_where_it_is_sent_with_the_series() {
+    fn other_metadata_gives_other_fingerprints() {
         let batch = batch(0..10, 1.0);
         let about = |help: &str| Metadata {
             family: "a".to_owned(),
@@ -131,11 +129,8 @@ mod tests {
             unit: String::new(),
             metric_type: MetricType::Counter,
         };
-        let check = |message, is_same| {
-            let [one, other] = ["1", "2"].map(|help| fingerprints(&batch, message, &[about(help)]));
-            assert_eq!(one == other, is_same);
-        };
-        check(Message::First, true);
-        check(Message::Second, false);
+        let [one, same, other] =
+            ["1", "1", "2"].map(|help| fingerprints(&batch, Message::Second, &[about(help)]));
+        assert!(one == same && one != other);
     }
 }

@@ -1,31 +1,35 @@
 //! Converts a batch into records for the log of an endpoint.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::REQUEST_BYTES;
 use super::arguments::{EndpointArguments, Message};
-use super::order::Order;
-use super::prepared::{Lane, LastRecords, Record};
-use super::series::Hashes;
-use alloy_delivery::{Piece, Series};
-use alloy_formats::telemetry::{Labels, Sample, SampleBatch};
-use alloy_formats::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, pack_points, split};
+use super::last_records::{GroupRecords, LastRecords};
+use super::order::sort_by_identifier;
+use super::record::{Places, Record, Samples, Unfit};
+use super::series::{Hashes, unique_fingerprint};
+use super::{FORM, REQUEST_BYTES};
+use alloy_delivery::Piece;
+use alloy_formats::telemetry::{ByGroup, KnownSamples, Labels, Metadata, Sample, SampleBatch};
+use alloy_formats::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress};
 use alloy_relabel::{CacheLimit, Relabeler};
 
 /// The time that relabeled series are cached if they end without a staleness marker. A series that
 /// comes back later is relabeled again.
 const RELABEL_MEMORY: CacheLimit = CacheLimit::Age(Duration::from_secs(600));
 
+const OWN_SAMPLES: &str = "samples fit the record that was encoded from their series";
+
 /// The conversion for one endpoint.
 pub(super) struct Shaping {
     wants: Wants,
     /// The rules of `write_relabel_config`. They see the external labels, so their results contain
     /// these labels.
-    relabeler: Option<Relabeler>,
+    relabeler: Option<Arc<Relabeler>>,
     /// The encoders. They add the external labels if there are no rules.
     first: RemoteWriteEncoder,
     second: RemoteWrite2Encoder,
@@ -50,7 +54,7 @@ pub(super) struct Made(Vec<(Wants, Message, Arc<Vec<Piece>>)>);
 impl Shaping {
     pub(super) fn new(arguments: &EndpointArguments, external: &Labels) -> Self {
         let relabeler = (!arguments.rules.is_empty())
-            .then(|| Relabeler::new(arguments.rules.clone(), external.clone(), RELABEL_MEMORY));
+            .then(|| Arc::new(Relabeler::new(arguments.rules.clone(), external.clone(), RELABEL_MEMORY)));
         let none = Labels::new::<&str, &str>([]);
         let external = if relabeler.is_some() { &none } else { external };
         let (max_samples, sends) = (arguments.queue.max_samples_per_send, arguments.sends);
@@ -66,8 +70,8 @@ impl Shaping {
     /// Converts the batch into records, which are encoded and compressed only once for all
     /// endpoints with the same requirements.
     pub(super) fn pieces(&self, batch: &SampleBatch, message: Message, made: &mut Made) -> Arc<Vec<Piece>> {
-        if self.relabeler.is_some() {
-            return Arc::new(self.make(batch, message));
+        if let Some(relabeler) = &self.relabeler {
+            return Arc::new(self.make(&relabeler.relabel_known(batch, Instant::now()), message));
         }
         if let Some((.., pieces)) =
             made.0.iter().find(|(wants, of, _)| *wants == self.wants && *of == message)
@@ -81,89 +85,179 @@ impl Shaping {
 
     /// Creates the records of a batch. Most of them have the series of the source's last batch, and only get new samples.
     fn make(&self, batch: &SampleBatch, message: Message) -> Vec<Piece> {
-        let mut lane = self.last.take(batch.source());
-        let series = batch.series_id().filter(|_| self.relabeler.is_none()).map(|series| (series, message));
-        let again = batch.points().filter(|_| series.is_some() && lane.series == series);
-        let pieces = again.and_then(|points| lane.pieces(batch.lane(), points)).unwrap_or_else(|| {
-            let (pieces, encoded) = self.encode(batch, message, &lane);
-            lane = Lane { series, ..encoded };
-            pieces
-        });
-        self.last.put(batch.source(), lane, Instant::now());
-        pieces
-    }
-
-    /// Creates records with at most `max_samples` samples each. They begin at the same series as in the
-    /// target's last batch, so that the log can refer to these.
-    fn encode(&self, batch: &SampleBatch, message: Message, last: &Lane) -> (Vec<Piece>, Lane) {
-        let relabeled;
-        let batch = match &self.relabeler {
-            Some(relabeler) => {
-                relabeled = relabeler.relabel(batch, Instant::now());
-                &relabeled
+        let (work, mut pieces) = (Work { shaping: self, batch, message }, Vec::new());
+        let last = self.last.take(batch.source());
+        if self.last.has_room() {
+            let (is_first, mut source) = (last.is_none(), last.unwrap_or_default());
+            match batch.groups() {
+                Some(groups) => work.groups(&groups, &mut source.groups, is_first, &mut pieces),
+                None => source.plain = work.plain(source.plain, &mut pieces),
             }
-            None => batch,
-        };
-        let metadata = if self.wants.metadata { batch.metadata() } else { &[] };
-        let mut samples: Vec<Sample<'_>> = batch.iter().collect();
-        let order = Order::group(&mut samples);
-        let hashes = Hashes::new(&samples, message, metadata, batch.source());
-        let known: HashMap<u128, &Record> =
-            last.records.iter().map(|record| (record.fingerprint, record)).collect();
-        let mut plain = Vec::new();
-        let (mut pieces, mut records) = (Vec::new(), Vec::new());
-        for run in hashes.runs(self.wants.max_samples) {
-            let chunk = &samples[run.clone()];
-            let points: Vec<_> = chunk.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
-            let fingerprint = hashes.fingerprint(run, chunk);
-            let last = fingerprint.and_then(|fingerprint| known.get(&fingerprint));
-            let again = last.as_ref().and_then(|last| last.piece(batch.lane(), &points));
-            if let (Some(piece), Some(last)) = (again, last) {
-                pieces.push(piece);
-                records.push(Record::clone(last));
-                continue;
-            }
-            plain.clear();
-            let items = match message {
-                Message::First => self.first.encode(chunk.iter().copied(), &mut plain),
-                Message::Second => self.second.encode(chunk.iter().copied(), metadata, &mut plain),
-            };
-            let body = Bytes::from(compress(&plain));
-            let is_worth = last.is_some() && body.len() <= REQUEST_BYTES;
-            records.push(Record {
-                fingerprint: fingerprint.unwrap_or_default(),
-                samples: chunk.len(),
-                prepared: is_worth.then(|| self.last.prepare(&body)).flatten(),
-            });
-            if items > 0 {
-                let series = |fingerprint| Series { fingerprint, points: Bytes::from(pack_points(&points)) };
-                let piece = Piece {
-                    lane: batch.lane(),
-                    items,
-                    newest_ms: chunk.iter().map(|sample| sample.timestamp_ms).max().unwrap_or(i64::MIN),
-                    tenant: None,
-                    origin: None,
-                    series: fingerprint.map(series),
-                    body,
-                };
-                cut(piece, &mut pieces);
-            }
+            self.last.put(batch.source(), source, Instant::now());
+        } else {
+            work.plain(Vec::new(), &mut pieces);
         }
-        // Most targets have one record.
-        records.shrink_to_fit();
-        (pieces, Lane { series: None, records, order })
+        pieces.extend(work.late_exemplars());
+        // With very long labels, a record is larger than a request may be.
+        match FORM.fitting(&pieces, REQUEST_BYTES) {
+            Cow::Owned(fitting) => fitting,
+            Cow::Borrowed(_) => pieces,
+        }
     }
 }
 
-/// Splits records that are larger than a request may be, which happens with very long labels. It
-/// halves them until each part fits or is a single sample.
-fn cut(piece: Piece, pieces: &mut Vec<Piece>) {
-    match (piece.body.len() > REQUEST_BYTES).then(|| split(&piece.body)).flatten() {
-        Some(parts) => {
-            for part in parts {
-                cut(Piece { body: part.body, items: part.items, series: None, ..piece.clone() }, pieces);
+/// The conversion of one batch.
+struct Work<'a> {
+    shaping: &'a Shaping,
+    batch: &'a SampleBatch,
+    message: Message,
+}
+
+impl Work<'_> {
+    /// Adds the pieces of groups of series. Only the labels of new groups are read. `is_first`: the source is new.
+    fn groups(
+        &self,
+        groups: &[KnownSamples],
+        known: &mut ByGroup<GroupRecords>,
+        is_first: bool,
+        pieces: &mut Vec<Piece>,
+    ) {
+        let similar = &self.shaping.last.similar;
+        let metadata = self.batch.shared_metadata().filter(|_| self.sends_metadata());
+        let mut kept = Vec::with_capacity(groups.len());
+        for group in groups {
+            let is_plain = group.ended.is_empty() && group.extras.is_empty();
+            let samples =
+                Samples { places: (!is_plain).then(|| group.places()), ..self.samples(&group.points) };
+            let fits = |last: &GroupRecords| {
+                let has_same_metadata = metadata.is_none() || last.metadata.as_ref() == metadata;
+                last.message == self.message && last.places == group.points.len() && has_same_metadata
+            };
+            let again = known.take(group.series).filter(fits).and_then(|mut last| {
+                let again = last.records.iter_mut().map(|record| record.piece(&samples, similar));
+                pieces.extend(again.collect::<Result<Vec<_>, Unfit>>().ok()?.into_iter().flatten());
+                last.records.retain(|record| !record.has_ended());
+                Some(last.records)
+            });
+            let records = again.unwrap_or_else(|| {
+                let mut records = self.encode_group(group);
+                for record in &mut records {
+                    pieces.extend(record.first_piece(&samples).expect(OWN_SAMPLES));
+                    // The first series of a source mostly stay, and similar sources share them once they are prepared.
+                    if is_first {
+                        record.prepare(similar);
+                    }
+                }
+                records
+            });
+            let (places, message) = (group.points.len(), self.message);
+            kept.push((group.series, GroupRecords { records, places, message, metadata: metadata.cloned() }));
+        }
+        known.put(kept);
+    }
+
+    /// Divides the series of a group into records. Native histograms get records of their own, because an endpoint
+    /// may not take them.
+    fn encode_group(&self, group: &KnownSamples) -> Vec<Record> {
+        let metadata = match self.batch.shared_metadata() {
+            Some(metadata) => metadata,
+            None => group.labels().map_or(&[][..], SampleBatch::metadata),
+        };
+        let (histograms, numbers) = group.samples().partition(|(_, sample)| sample.histogram().is_some());
+        let mut records = Vec::new();
+        for samples in [numbers, histograms] {
+            let (places, samples) = sort_by_identifier(samples);
+            for run in Hashes::new(&samples).runs(self.shaping.wants.max_samples) {
+                let plain = samples[run.clone()].iter().map(|sample| Sample { extras: None, ..*sample });
+                let (body, _) = self.encode(plain, metadata);
+                records.push(Record::new(unique_fingerprint(), Places::new(&places[run]), body));
             }
         }
-        None => pieces.push(piece),
+        records.shrink_to_fit();
+        records
+    }
+
+    /// Adds the pieces of a batch whose series are recognized only by their labels. Its records begin at the same series as
+    /// those of the source's last batch, so that the log can refer to these.
+    fn plain(&self, last: Vec<Record>, pieces: &mut Vec<Piece>) -> Vec<Record> {
+        let (_, samples) = sort_by_identifier((0..).zip(self.batch.iter()).collect());
+        let points: Vec<_> = samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
+        let (metadata, all) = (self.batch.metadata(), self.samples(&points));
+        let hashes = Hashes::new(&samples);
+        let context = Hashes::context(
+            self.batch.source(),
+            self.message,
+            if self.sends_metadata() { metadata } else { &[] },
+        );
+        let mut last: HashMap<u128, Record> =
+            last.into_iter().map(|record| (record.fingerprint, record)).collect();
+        let mut records = Vec::new();
+        for run in hashes.runs(self.shaping.wants.max_samples) {
+            let (chunk, places) = (&samples[run.clone()], Places::Run(run.start as u32..run.end as u32));
+            if chunk.iter().any(|sample| sample.extras.is_some()) {
+                let (body, items) = self.encode(chunk.iter().copied(), metadata);
+                let newest_ms = chunk.iter().map(|sample| sample.timestamp_ms).max().unwrap_or(i64::MIN);
+                pieces.extend((items > 0).then(|| Piece { items, newest_ms, ..self.piece(body) }));
+                continue;
+            }
+            let fingerprint = hashes.fingerprint(run, context);
+            let (piece, record) = match last.remove(&fingerprint) {
+                Some(mut record) => {
+                    record.move_to(places);
+                    (record.piece(&all, &self.shaping.last.similar), record)
+                }
+                None => {
+                    let mut record =
+                        Record::new(fingerprint, places, self.encode(chunk.iter().copied(), metadata).0);
+                    (record.first_piece(&all), record)
+                }
+            };
+            pieces.extend(piece.expect(OWN_SAMPLES));
+            records.push(record);
+        }
+        records.shrink_to_fit();
+        records
+    }
+
+    fn late_exemplars(&self) -> Option<Piece> {
+        let (series, mut plain) = (self.batch.late_exemplars(), Vec::new());
+        match self.message {
+            Message::First => self.shaping.first.encode_exemplars(series, &mut plain),
+            Message::Second => self.shaping.second.encode_exemplars(series, &mut plain),
+        }
+        (!plain.is_empty()).then(|| self.piece(compress(&plain).into()))
+    }
+
+    /// Returns the compressed request and the number of its samples.
+    fn encode<'s>(&self, samples: impl Iterator<Item = Sample<'s>>, metadata: &[Metadata]) -> (Bytes, u32) {
+        let (metadata, mut plain) = (if self.sends_metadata() { metadata } else { &[] }, Vec::new());
+        let items = match self.message {
+            Message::First => self.shaping.first.encode(samples, &mut plain),
+            Message::Second => self.shaping.second.encode(samples, metadata, &mut plain),
+        };
+        (compress(&plain).into(), items)
+    }
+
+    /// Returns true if records have the metadata of their series.
+    fn sends_metadata(&self) -> bool {
+        self.shaping.wants.metadata && self.message == Message::Second
+    }
+
+    fn samples<'s>(&self, points: &'s [(i64, f64)]) -> Samples<'s> {
+        let (sends, has_custom_bounds) = (self.shaping.wants.sends, self.message == Message::Second);
+        Samples { lane: self.batch.lane(), points, places: None, sends, has_custom_bounds }
+    }
+
+    /// Returns a piece without samples, which no later record refers to.
+    fn piece(&self, body: Bytes) -> Piece {
+        Piece {
+            lane: self.batch.lane(),
+            items: 0,
+            newest_ms: i64::MIN,
+            tenant: None,
+            origin: None,
+            series: None,
+            body,
+        }
     }
 }

@@ -320,13 +320,17 @@ fn known_series_are_encoded_once_and_get_their_new_samples() {
         let id = alloy_formats::telemetry::SeriesId::new();
         let mut first = batch(0..1500, 4);
         first.set_series_id(id);
-        check(&first);
+        let pieces = known.pieces(&first, Message::First, &mut Made::default());
+        assert_eq!(
+            sent(&pieces),
+            sent(&shaping(more).pieces(&batch(0..1500, 4), Message::First, &mut Made::default()))
+        );
         for turn in 5..7 {
             let expected = batch(0..1500, turn);
             let read = std::sync::Arc::new(move || batch(0..1500, 4));
             let again = SampleBatch::again(3, id, points(&expected), read);
             let pieces = known.pieces(&again, Message::First, &mut Made::default()).to_vec();
-            assert_eq!(again.was_read(), !more.is_empty(), "only rules need the labels");
+            assert!(!again.was_read());
             assert_eq!(
                 sent(&pieces),
                 sent(&shaping(more).pieces(&expected, Message::First, &mut Made::default()))
