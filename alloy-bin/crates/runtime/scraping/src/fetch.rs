@@ -1,19 +1,16 @@
 //! One GET request for a target's page, with reused connections and limits for time and bytes.
 
 use std::cell::RefCell;
-use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
-use flate2::read::GzEncoder;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 
 use super::in_flight::{Budget, InFlight};
-use super::inflate::{with_inflated, with_inflated_within};
-use alloy_formats::{compress, decompress};
+use super::inflate::with_inflated_within;
 use alloy_http::HttpClient;
 use alloy_system::memory::{self, Reservation};
 
@@ -105,15 +102,6 @@ impl Fetched {
         let result = memory.decode(decode).await.map_err(as_page_error)?;
         Ok((result, memory))
     }
-
-    /// Converts the page into a compressed form that needs little memory.
-    pub(super) fn pack(mut self) -> Packed {
-        if !self.is_gzip {
-            return Packed::plain(&self.body);
-        }
-        self.body.shrink_to_fit();
-        Packed::Gzip(self.body)
-    }
 }
 
 fn reservation(patience: Duration) -> Reservation {
@@ -139,60 +127,6 @@ fn samples_max(page: &[u8], is_protobuf: bool) -> usize {
         memchr::memchr2_iter(0x22, 0x1a, page).count()
     } else {
         memchr::memchr_iter(b'\n', page).count()
-    }
-}
-
-/// A compressed page.
-pub(super) enum Packed {
-    /// A gzip page, as the target sent it.
-    Gzip(Vec<u8>),
-    /// One raw snappy block.
-    Snappy(Vec<u8>),
-    /// A page without its values, and the number of its bytes.
-    Series {
-        /// One zstd frame.
-        zstd: Box<[u8]>,
-        /// The number of bytes of the page.
-        length: usize,
-    },
-}
-
-impl Packed {
-    /// Compresses a page that was received without compression.
-    pub(super) fn plain(body: &[u8]) -> Self {
-        Packed::Snappy(compress(body))
-    }
-
-    /// Compresses a page without values. A series takes 4 to 10 bytes, a third of what it takes in the other forms.
-    pub(super) fn series(page: &[u8]) -> anyhow::Result<Self> {
-        /// Higher levels take longer and gain little.
-        const LEVEL: i32 = 3;
-        let zstd = zstd::bulk::compress(page, LEVEL)?;
-        // The vector has room for a page that cannot be compressed.
-        Ok(Packed::Series { zstd: zstd.into_boxed_slice(), length: page.len() })
-    }
-
-    /// Compresses a page for another member, in a form that all versions read: with snappy, which is fast, or with gzip if the
-    /// result would have `bytes_max` bytes or more.
-    pub(super) fn for_members(page: &[u8], bytes_max: usize) -> Self {
-        let snappy = compress(page);
-        if snappy.len() < bytes_max {
-            return Packed::Snappy(snappy);
-        }
-        let mut gzip = GzEncoder::new(page, flate2::Compression::fast());
-        let mut packed = Vec::new();
-        gzip.read_to_end(&mut packed).expect("memory can be read");
-        Packed::Gzip(packed)
-    }
-
-    /// Decompresses the page and passes it to `read`.
-    pub(super) fn with_page<R>(&self, read: impl FnOnce(&[u8]) -> R) -> anyhow::Result<R> {
-        match self {
-            // No limit is needed: the page was within the limit when it was received.
-            Packed::Gzip(packed) => with_inflated(packed, usize::MAX, read),
-            Packed::Snappy(block) => Ok(read(&decompress(block).context("a block of our own")?)),
-            Packed::Series { zstd, length } => Ok(read(&zstd::bulk::decompress(zstd, *length)?)),
-        }
     }
 }
 

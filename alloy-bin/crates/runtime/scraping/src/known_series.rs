@@ -1,136 +1,229 @@
-//! Recognizes pages with the series of the page before, which most pages have. Of these only the values are read, and
-//! the receivers get them without labels, unless they need them.
+//! The series of a target's last page. Each page is compared with them series by series: known ones stay in their
+//! groups, new ones form a new group, and those that have ended get a staleness marker. So a scrape costs what has changed.
+//!
+//! Groups that are mostly ended, or too many small ones, are *retired*: their lines count as new on the next page. Series
+//! are compared by the fingerprints of their labels whenever lines come and go, so this changes no sample.
 
+use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::known_pages::KnownPage;
-use super::page::{AHEAD_MS_MAX, Reading};
-use super::policy::TimestampPolicy;
-use super::staleness::LastPage;
-use alloy_formats::Format;
-use alloy_formats::telemetry::{ReadSeries, SampleBatch, SeriesId};
+use super::group::{Group, Lines};
+use super::handed_page;
+use super::page::{Counts, Exemplars, Found, FoundSamples, NewSeries, PageError, Reading, State};
+use alloy_formats::telemetry::{KnownSamples, Metadata, STALE_NAN, SampleBatch};
 
-/// The time after which a page is read whole again, because receivers forget the metadata of its families.
-const WHOLE_AFTER_MS: i64 = 10 * 60 * 1000;
-/// Maximum number of pages that are read whole before the next outline is made.
-const WHOLE_PAGES: u32 = 100;
-/// An outline is worth its cost if it serves this number of pages.
-const WORTH_PAGES: u32 = 4;
+/// A group with fewer lines is small: it does not fill a record of the log.
+const SMALL_LINES: usize = 384;
+/// Maximum number of small groups. Each costs some 60 bytes of log for each scrape; joining them costs their labels.
+const SMALL_GROUPS_MAX: usize = 8;
+/// The number of pages without a change after which small groups are joined, and fingerprints are forgotten.
+const CALM_PAGES: u8 = 32;
 
-/// The series of a target's last page, if the next page may have the same ones.
+/// The series of a target.
 #[derive(Default)]
 pub(super) struct KnownSeries {
-    known: Option<LastSeries>,
-    /// Number of pages that are read whole before the next outline is made.
-    wait: u32,
-    /// The value of `wait` after an outline that was not worth its cost.
-    next_wait: u32,
+    /// The oldest comes first.
+    groups: Vec<Group>,
+    metadata: Option<Arc<Vec<Metadata>>>,
+    exemplars: Exemplars,
+    /// The number of pages since series last came or went.
+    calm_pages: u8,
+    /// The last page of the previous owner, until it is read.
+    inherited: Option<Box<[u8]>>,
 }
 
-struct LastSeries {
-    page: Arc<KnownPage>,
-    series: SeriesId,
-    read: ReadSeries,
-    /// Set when somebody reads the labels.
-    was_read: Arc<AtomicBool>,
-    since_ms: i64,
-    /// Number of pages that were read with the outline.
-    pages: u32,
+/// The samples of a scrape, before the values of the agent's own series are known.
+pub(super) struct Followed {
+    groups: Vec<KnownSamples>,
+    /// The index of the group whose last places are the agent's own series.
+    own: Option<usize>,
+    metadata: Option<Arc<Vec<Metadata>>>,
+    /// The number of samples of the page, without markers.
+    pub(super) samples: usize,
+    /// The number of series that the page before did not have.
+    pub(super) added: usize,
 }
 
-/// The samples of a page with known series.
-pub(super) struct Points {
-    /// The times and values, in the order of the page.
-    pub(super) points: Vec<(i64, f64)>,
-    series: SeriesId,
-    read: ReadSeries,
-}
-
-impl Points {
-    /// Returns the batch for the receivers. `points` have been completed by those of the agent's own series.
-    pub(super) fn into_batch(self, lane: u64) -> SampleBatch {
-        SampleBatch::again(lane, self.series, self.points, self.read)
+impl Followed {
+    /// Returns the batch for the receivers. `own` are the values of the agent's own series.
+    pub(super) fn into_batch(mut self, own: &[f64], reading: Reading<'_>) -> SampleBatch {
+        if let Some(index) = self.own {
+            let points = &mut self.groups[index].points;
+            let first = points.len() - reading.own.len();
+            points[first..].iter_mut().zip(own).for_each(|(point, value)| *point = (reading.time_ms, *value));
+        }
+        self.groups.retain(|group| !group.is_empty());
+        // A series that has got its own timestamps has a sample in the newest group, and a later marker in an older one.
+        self.groups.reverse();
+        SampleBatch::of_groups(reading.lane, self.groups, self.metadata)
     }
 }
 
 impl KnownSeries {
-    /// Returns a value with which every page is read whole.
-    #[cfg(test)]
-    pub(super) fn off() -> Self {
-        KnownSeries { wait: u32::MAX, ..KnownSeries::default() }
+    /// Restores the series from the result of the previous owner's [`hand_over`](KnownSeries::hand_over). If that cannot
+    /// be read, the old series end without markers.
+    pub(super) fn inherit(handed: &[u8]) -> Self {
+        KnownSeries { inherited: Some(handed.into()), ..KnownSeries::default() }
     }
 
-    /// Undoes the effect of a test's look at the labels.
-    #[cfg(test)]
-    pub(super) fn forget_reading(&self) {
-        self.known.iter().for_each(|known| known.was_read.store(false, Ordering::Relaxed));
-    }
-
-    /// Reads the values of a page if its series are known. `None`: the page has to be read whole.
-    pub(super) fn points(&mut self, page: &[u8], reading: Reading<'_>) -> Option<Points> {
-        let Reading { time_ms, format, .. } = reading;
-        let known = self.known.as_mut().filter(|known| {
-            known.page.text.format == format && (0..WHOLE_AFTER_MS).contains(&(time_ms - known.since_ms))
-        })?;
-        let points = known.page.outline.points(page, |own_ms| sample_time(own_ms, reading))?;
-        known.pages += 1;
-        Some(Points { points, series: known.series, read: known.read.clone() })
-    }
-
-    /// Notes that a page was read whole. `is_same`: it has the series of the page before, each of them once.
-    pub(super) fn read_whole(&mut self, is_same: bool) {
-        if let Some(known) = self.known.take() {
-            let was_worth = known.pages >= WORTH_PAGES;
-            self.next_wait = if was_worth { 0 } else { (2 * self.next_wait).clamp(1, WHOLE_PAGES) };
-            self.wait = self.next_wait;
+    /// Returns the data that the next owner needs to find the series that end. `None` if there are no series, or the
+    /// data has `bytes_max` bytes or more.
+    pub(super) fn hand_over(&self, bytes_max: usize) -> Option<Vec<u8>> {
+        if let Some(inherited) = &self.inherited {
+            return Some(inherited.to_vec());
         }
-        self.wait = if is_same { self.wait.saturating_sub(1) } else { self.wait };
+        let mut page = Vec::new();
+        self.groups.iter().for_each(|group| group.write_lines(&mut page));
+        if page.is_empty() { None } else { handed_page::pack(&page, bytes_max) }
     }
 
-    /// Prepares for pages with the series of `page`, which was read whole. Returns a value for these series, and the page
-    /// without its values, which is enough to find them again. `whole` reads the page's samples and adds the agent's own series.
-    pub(super) fn begin(
-        &mut self,
-        page: &Arc<LastPage>,
+    /// Prepares for pages that are read with other parameters than `reading`, which may give the series other labels.
+    pub(super) fn retire(&mut self, reading: Reading<'_>) {
+        self.read_inherited(reading);
+        self.groups.iter_mut().for_each(|group| group.is_retired = true);
+    }
+
+    /// Reads a page without changing anything, and counts its samples even if it is refused.
+    pub(super) fn read(
+        &self,
+        page: &[u8],
         reading: Reading<'_>,
-        whole: impl Fn(&LastPage) -> SampleBatch + Send + Sync + 'static,
-    ) -> Option<(SeriesId, Arc<LastPage>)> {
-        if self.wait > 0 || !matches!(page.format, Format::Text(_)) {
-            return None;
-        }
-        let Some(known) = KnownPage::of(page, |own_ms| sample_time(own_ms, reading)) else {
-            self.wait = WHOLE_PAGES;
-            return None;
+        counts: &mut Counts,
+    ) -> Result<Found, PageError> {
+        reading.read(page, &self.groups, &self.exemplars, counts)
+    }
+
+    /// Takes the result of the last call of `read`, or `None` after a scrape without a page.
+    pub(super) fn follow(&mut self, found: Option<Found>, reading: Reading<'_>) -> Followed {
+        self.read_inherited(reading);
+        let (mut known, mut new, samples) = match found {
+            Some(found) => {
+                (self.metadata, self.exemplars) = (found.metadata, found.exemplars);
+                (found.known, found.new, found.samples)
+            }
+            None => (Vec::new(), NewSeries::default(), 0),
         };
-        let page = known.text.clone();
-        let (series, was_read) = (SeriesId::new(), Arc::new(AtomicBool::new(false)));
-        let (kept, note) = (page.clone(), was_read.clone());
-        let read: ReadSeries = Arc::new(move || {
-            note.store(true, Ordering::Relaxed);
-            whole(&page)
-        });
-        let since_ms = reading.time_ms;
-        self.known = Some(LastSeries { page: known, series, read, was_read, since_ms, pages: 0 });
-        Some((series, kept))
-    }
-
-    /// Looks whether a receiver needed the labels of the last batch: reading them later costs more than at once.
-    pub(super) fn taken(&mut self) {
-        if !self.known.as_ref().is_some_and(|known| known.was_read.load(Ordering::Relaxed)) {
-            return;
+        known.extend(self.groups[known.len()..].iter().map(FoundSamples::none));
+        let had_lines = self.groups.iter().any(|group| !group.is_retired && group.lines.series > 0);
+        // The agent's own series share a record with those of the page.
+        let keeps_own = |group: &Group| {
+            group.has_own() && !group.is_retired && (new.is_empty() || !group.lines.all.is_empty())
+        };
+        let own = self.groups.iter().position(keeps_own);
+        let (mut groups, went, used) = self.end_missing(known, own, &mut new, reading);
+        let added =
+            new.seen.iter().filter(|(series, seen)| seen.first.is_some() && !went.contains(series)).count();
+        let has_changed = !went.is_empty() || !new.is_empty();
+        self.calm_pages = if has_changed { 0 } else { self.calm_pages.saturating_add(1) };
+        self.retire_wasteful(&used);
+        if !new.is_empty() || own.is_none() {
+            let own_names = if own.is_none() { reading.own } else { &[] };
+            groups.push(self.add_group(new, own_names, had_lines, reading));
         }
-        self.next_wait = (2 * self.next_wait).clamp(WORTH_PAGES, WHOLE_PAGES);
-        (self.known, self.wait) = (None, self.next_wait);
+        let own = own.or(groups.len().checked_sub(1));
+        Followed { groups, own, metadata: self.metadata.clone(), samples, added }
+    }
+
+    /// Returns staleness markers for all series, including the agent's own.
+    pub(super) fn end_all(&mut self, reading: Reading<'_>) -> SampleBatch {
+        self.retire(reading);
+        if !self.groups.iter().any(Group::has_own) {
+            self.add_group(NewSeries::default(), reading.own, false, reading);
+        }
+        let reading = Reading { own: &[], ..reading };
+        let known = self.groups.iter().map(FoundSamples::none).collect();
+        let (groups, ..) = self.end_missing(known, None, &mut NewSeries::default(), reading);
+        self.groups.clear();
+        Followed { groups, own: None, metadata: self.metadata.take(), samples: 0, added: 0 }
+            .into_batch(&[], reading)
+    }
+
+    /// Ends the series that the page does not have in their groups, and the agent's own unless they are in the group `own`.
+    /// Returns the samples of each group, the fingerprints of the series that have left their groups, and the number of lines
+    /// that each group has on the page.
+    fn end_missing(
+        &mut self,
+        known: Vec<FoundSamples>,
+        own: Option<usize>,
+        new: &mut NewSeries,
+        reading: Reading<'_>,
+    ) -> (Vec<KnownSamples>, HashSet<u64>, Vec<usize>) {
+        let (mut went, mut marked) = (HashSet::new(), HashSet::new());
+        let (mut all, mut used) = (Vec::with_capacity(known.len() + 1), Vec::with_capacity(known.len()));
+        for (number, (group, found)) in self.groups.iter_mut().zip(known).enumerate() {
+            let (series, FoundSamples { states, points, extras }) = (group.lines.series, found);
+            let mut samples = KnownSamples::new(group.id, points, group.read.clone());
+            (samples.ended, samples.extras) = (group.ended.clone(), extras);
+            let own_places = if own != Some(number) && group.has_own() { series..group.len() } else { 0..0 };
+            for place in (0..series).filter(|place| states[*place] == State::Missing).chain(own_places) {
+                new.reserve_own(reading);
+                let fingerprint = group.fingerprints()[place];
+                let gets_marker = place >= series || group.lines.all[place].gets_marker();
+                let goes_on = new.seen.get(&fingerprint).is_some_and(|seen| seen.gets_marker);
+                if gets_marker && !goes_on && marked.insert(fingerprint) {
+                    samples.points[place] = (reading.time_ms, STALE_NAN);
+                } else {
+                    samples.ended.push(place as u32);
+                }
+                went.insert(fingerprint);
+                group.ended.push(place as u32);
+            }
+            used.push(states.iter().filter(|state| **state == State::Found).count());
+            all.push(samples);
+        }
+        (all, went, used)
+    }
+
+    /// Removes or retires the groups that cost more than a new one. `used` are the numbers of their lines on the page.
+    fn retire_wasteful(&mut self, used: &[usize]) {
+        let small = used.iter().filter(|used| (1..SMALL_LINES).contains(used)).count();
+        let joins_small = small > SMALL_GROUPS_MAX || small > 1 && self.calm_pages == CALM_PAGES;
+        let (mut used, is_calm) = (used.iter().copied(), self.calm_pages > CALM_PAGES);
+        self.groups.retain_mut(|group| {
+            let used = used.next().expect("each group has a number");
+            group.is_retired |= 2 * used < group.lines.all.len() || joins_small && used < SMALL_LINES;
+            if is_calm {
+                group.fingerprints.take();
+            }
+            used > 0 || group.has_own()
+        });
+    }
+
+    /// Makes a group of the new series, and returns their samples. Their fingerprints are only worth keeping if `is_changing`.
+    fn add_group(
+        &mut self,
+        mut new: NewSeries,
+        own: &'static [&'static str],
+        is_changing: bool,
+        reading: Reading<'_>,
+    ) -> KnownSamples {
+        let series = new.lines.len();
+        new.lines.append(&mut new.dropped);
+        let group = Group::new(Lines::shared(new.lines, series, &new.text), own, reading);
+        if is_changing {
+            new.fingerprints.extend(reading.fingerprints_of(own));
+            group.fingerprints.get_or_init(|| new.fingerprints.into());
+        }
+        new.points.resize(group.len(), (0, 0.0));
+        let mut samples = KnownSamples::new(group.id, new.points, group.read.clone());
+        samples.extras = new.extras;
+        self.groups.reserve_exact(1);
+        self.groups.push(group);
+        samples
+    }
+
+    /// Makes a retired group of the previous owner's page. There is no other group until then.
+    fn read_inherited(&mut self, reading: Reading<'_>) {
+        let Some((page, format)) = self.inherited.take().and_then(|handed| handed_page::unpack(&handed))
+        else {
+            return;
+        };
+        if let Ok(found) = self.read(&page, Reading { format, ..reading }, &mut Counts::default()) {
+            self.add_group(found.new, &[], true, reading);
+            self.groups.iter_mut().for_each(|group| group.is_retired = true);
+        }
     }
 }
 
-/// Returns the time of a sample whose line has this timestamp. `None`: the timestamp decides whether the sample is taken,
-/// or whether its series gets a staleness marker, so the page has to be read whole.
-fn sample_time(own_ms: Option<i64>, reading: Reading<'_>) -> Option<i64> {
-    let Reading { time_ms, policy, .. } = reading;
-    match own_ms.filter(|_| policy.timestamps == TimestampPolicy::Page) {
-        Some(own_ms) if own_ms == time_ms || own_ms.saturating_sub(time_ms) > AHEAD_MS_MAX => None,
-        own_ms => Some(own_ms.unwrap_or(time_ms)),
-    }
-}
+#[cfg(test)]
+mod tests;

@@ -12,14 +12,13 @@
 //! | `metrics.rs` | metrics |
 //! | `in_flight.rs` | memory for pages that are being received |
 //! | `inflate.rs` | gzip -> page, in one step |
-//! | `known_pages.rs` | the text of pages, which similar targets share |
 //! | `page.rs` | page -> samples with the target's labels |
 //! | `policy.rs` | the rules for accepting pages |
-//! | `known_series.rs` | pages with the series of the page before: only their values are read |
-//! | `repeats.rs` | series that occur twice on a page |
+//! | `known_series.rs` | the series of the last page: those that come, stay and end |
+//! | `group.rs` | series that came together, and their text, which similar targets share |
+//! | `handed_page.rs` | the series of the last page, for the next owner |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
-//! | `staleness.rs` | staleness markers for series that have ended |
 //! | `settings.rs` | how the targets of a component are scraped, and the series that the agent adds |
 //! | `shared_target.rs` | the results that a stalled or cut-off member must not write |
 //! | `target.rs` | the main loop of a target: slot after slot |
@@ -31,14 +30,14 @@
 
 pub mod discovery;
 mod fetch;
+mod group;
+mod handed_page;
 mod in_flight;
 mod inflate;
-mod known_pages;
 mod known_series;
 mod metrics;
 mod page;
 mod policy;
-mod repeats;
 mod schedule;
 pub mod scraper;
 mod series_rules;
@@ -48,7 +47,6 @@ mod shared_target;
 mod slot_file;
 mod slots;
 mod spec;
-mod staleness;
 mod target;
 mod target_labels;
 

@@ -1,14 +1,40 @@
 //! Converts a target's page into samples with the target's labels.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `reader.rs` | one pass over a page |
+//! | `line.rs` | the hash that recognizes a series, and its text |
+//! | `known_lines.rs` | the samples of known series |
+//! | `new_series.rs` | the other series, each of them once |
+//! | `exemplars.rs` | each exemplar once |
+//! | `metadata.rs` | type, help and unit, which similar targets share |
 
-use std::time::Instant;
+mod exemplars;
+mod known_lines;
+mod line;
+mod metadata;
+mod new_series;
+mod reader;
 
-use super::policy::{NamePolicy, Policy, TimestampPolicy};
-use super::repeats::without_repeats;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+pub(crate) use self::exemplars::Exemplars;
+use self::known_lines::Position;
+pub(crate) use self::known_lines::{FoundSamples, State};
+pub(crate) use self::line::Line;
+pub(crate) use self::new_series::NewSeries;
+use self::reader::Reader;
+use super::group::Group;
+use super::policy::Policy;
 use super::series_rules::SeriesRules;
-use super::shape::{Shape, Shapes, Twice};
+use super::shape::Shapes;
 use super::target_labels::TargetLabels;
-use alloy_formats::telemetry::{Exemplar, Extras, Metadata, SampleBatch};
-use alloy_formats::{Format, Item, ParseError, ProtobufError, Series, Statement, parse_protobuf, parse_text};
+use alloy_formats::telemetry::{Metadata, SampleBatch};
+use alloy_formats::{
+    Format, Item, ParseError, ProtobufError, TextFormat, TextSink, parse_protobuf, parse_text,
+    parse_text_into,
+};
 
 /// The reason why a page was refused.
 #[derive(Debug, thiserror::Error)]
@@ -82,12 +108,7 @@ pub(super) struct Counts {
 
 /// Maximum distance of a sample's time into the future. Receivers refuse later samples, and some of them then refuse
 /// everything that follows. Prometheus has the same limit.
-pub(super) const AHEAD_MS_MAX: i64 = 10 * 60 * 1000;
-
-/// After this number of samples, the batch gets the room that the rest of the page probably needs.
-const FIRST_SAMPLES: usize = 64;
-/// The batch gets room for at most this many times its first samples: the rest of the page may have no samples at all.
-const ROOM_TIMES_MAX: usize = 1000;
+const AHEAD_MS_MAX: i64 = 10 * 60 * 1000;
 
 /// The parameters for reading a page.
 #[derive(Clone, Copy)]
@@ -96,203 +117,149 @@ pub(super) struct Reading<'a> {
     pub(super) format: Format,
     pub(super) policy: Policy,
     pub(super) rules: &'a SeriesRules,
+    /// The names of the series that the agent writes for each scrape.
+    pub(super) own: &'static [&'static str],
     pub(super) lane: u64,
     /// The time of samples without a time of their own.
     pub(super) time_ms: i64,
 }
 
+/// The content of a page that was accepted.
+pub(super) struct Found {
+    /// The samples of each group.
+    pub(super) known: Vec<FoundSamples>,
+    pub(super) new: NewSeries,
+    /// The number of all samples.
+    pub(super) samples: usize,
+    pub(super) metadata: Option<Arc<Vec<Metadata>>>,
+    pub(super) exemplars: Exemplars,
+}
+
 impl Reading<'_> {
-    /// Reads the samples of the page. After an error no sample is returned.
-    pub(super) fn read(&self, body: &[u8]) -> Result<SampleBatch, PageError> {
-        self.read_and_count(body, &mut Counts::default())
-    }
-
-    /// Reads the samples of the page, and counts them even if the page is refused.
-    pub(super) fn read_and_count(&self, body: &[u8], counts: &mut Counts) -> Result<SampleBatch, PageError> {
-        let Some(relabeler) = self.rules.relabeler() else {
-            let batch = self.parse(body, counts);
-            counts.relabeled = counts.scraped;
-            return self.within_limit(batch?, counts);
-        };
-        // The limits apply to the series after relabeling.
-        let policy = Policy {
-            sample_limit: 0,
-            label_limit: 0,
-            label_name_length_limit: 0,
-            label_value_length_limit: 0,
-            ..self.policy
-        };
-        let batch = Reading { policy, ..*self }.parse(body, counts)?;
-        let kept = relabeler.relabel(&batch, Instant::now());
-        counts.relabeled = kept.len();
-        let kept = self.within_limit(kept, counts)?;
-        self.check(&kept)?;
-        Ok(kept)
-    }
-
-    /// Returns the batch if it has no more samples than allowed. Samples that repeat a series do not count.
-    fn within_limit(&self, batch: SampleBatch, counts: &mut Counts) -> Result<SampleBatch, PageError> {
-        let limit = self.policy.sample_limit;
-        if limit == 0 || batch.len() <= limit {
-            return Ok(batch);
-        }
-        let kept = without_repeats(&batch, self.time_ms, &[]);
-        counts.repeated += batch.len() - kept.len();
-        if kept.len() > limit { Err(PageError::TooMany(limit)) } else { Ok(kept) }
-    }
-
-    /// Checks the labels after relabeling. Without rules, this is done while the page is read.
-    fn check(&self, batch: &SampleBatch) -> Result<(), PageError> {
-        let policy = &self.policy;
-        for sample in batch.iter() {
-            let series = || shown(&sample.labels.to_string());
-            let (mut labels, mut name, mut value, mut is_named) = (0, 0, 0, false);
-            for pair in sample.labels.iter() {
-                labels += 1;
-                (name, value) = (name.max(pair.0.len()), value.max(pair.1.len()));
-                is_named |= pair.0 == "__name__";
-            }
-            if !is_named {
-                return Err(PageError::Nameless { series: series() });
-            }
-            if let Some((limit, found, allowed)) = policy.exceeded(labels, name, value) {
-                return Err(PageError::LabelLimit { limit, found, allowed, series: series() });
-            }
-        }
-        Ok(())
-    }
-
-    fn parse<'b>(&self, body: &'b [u8], counts: &mut Counts) -> Result<SampleBatch, PageError> {
-        let mut batch = SampleBatch::new(self.lane);
-        let mut failed: Option<PageError> = None;
-        let mut metadata: Vec<Metadata> = Vec::new();
-        let mut shapes = Shapes::new(self.target, self.policy.labels);
-        let mut take = |item: Item<'_, 'b>| {
-            let series = match item {
-                Item::Series(series) => series,
-                Item::Metadata(family, statement) => {
-                    if self.policy.metadata {
-                        note(&mut metadata, family, statement);
-                    }
-                    return;
+    /// Reads the samples of the page, and counts them even if the page is refused. `exemplars` are those of the page before.
+    pub(super) fn read(
+        self,
+        page: &[u8],
+        groups: &[Group],
+        exemplars: &Exemplars,
+        counts: &mut Counts,
+    ) -> Result<Found, PageError> {
+        let mut excluded = HashSet::new();
+        // There are at most two passes: the second one reads all lines of a repeated series as new ones.
+        loop {
+            let mut reader = Reader::new(self, groups, &excluded, exemplars);
+            let parsed = match self.format {
+                // As in Prometheus, an empty answer is an empty page in every format.
+                _ if page.is_empty() => Ok(()),
+                Format::Text(format) => parse_text_into(page, format, &mut reader).map_err(PageError::from),
+                Format::Protobuf => {
+                    parse_protobuf(page, self.policy.histograms, &mut |item| reader.item(item))
+                        .map_err(PageError::from)
                 }
             };
-            counts.scraped += usize::from(failed.as_ref().is_none_or(PageError::is_of_samples));
-            if failed.is_none() {
-                if batch.len() == FIRST_SAMPLES && counts.scraped == FIRST_SAMPLES + 1 {
-                    let read = series.text.as_ptr().addr().saturating_sub(body.as_ptr().addr());
-                    batch.reserve_times((body.len() / read.max(1)).min(ROOM_TIMES_MAX));
+            *counts = reader.counts;
+            parsed?;
+            reader.failed.take().map_or(Ok(()), Err)?;
+            let conflicts = conflicts(&reader);
+            if conflicts.is_empty() {
+                let samples = reader.known_samples + reader.new.lines.len();
+                self.check_samples(samples)?;
+                let metadata =
+                    self.policy.metadata.then(|| reader.statements.metadata(|| self.metadata(page)));
+                let Reader { known, new, exemplars, .. } = reader;
+                return Ok(Found { known: known.found, new, samples, metadata, exemplars });
+            }
+            drop(reader);
+            excluded.extend(conflicts);
+        }
+    }
+
+    /// Reads the metadata of a page that was accepted.
+    fn metadata(&self, page: &[u8]) -> Vec<Metadata> {
+        let mut all = Vec::new();
+        let mut note = |item: Item<'_, '_>| {
+            if let Item::Metadata(family, statement) = item {
+                metadata::note(&mut all, family, statement);
+            }
+        };
+        // Only an empty page can be refused here, and that has no metadata.
+        let _is_valid = match self.format {
+            Format::Text(format) => parse_text(page, format, &mut note).is_ok(),
+            Format::Protobuf => parse_protobuf(page, self.policy.histograms, &mut note).is_ok(),
+        };
+        all
+    }
+
+    /// Returns a function that makes the series of a group from its text. They end with the agent's own series of these names.
+    pub(super) fn labels_of(&self, own: &'static [&'static str]) -> impl Fn(&[u8]) -> SampleBatch + use<> {
+        let (target, policy, rules, lane) =
+            (self.target.clone(), self.policy.labels, self.rules.clone(), self.lane);
+        move |text| {
+            let (mut batch, mut shapes) = (SampleBatch::new(lane), Shapes::new(&target, policy));
+            let parsed = parse_text(text, TextFormat::Prometheus, &mut |item| {
+                let Item::Series(series) = item else { return };
+                if batch.len() == FIRST_SAMPLES {
+                    let read = series.text.as_ptr().addr() - text.as_ptr().addr();
+                    batch.reserve_times((text.len() / read).min(ROOM_TIMES_MAX));
                 }
-                failed = self.take(series, &mut batch, &mut shapes, counts).err();
+                let Ok(shape) = shapes.of(series.labels) else {
+                    unreachable!("the series was accepted before")
+                };
+                shape.push(&series, &mut batch);
+                batch.push_value(0, 0.0);
+            });
+            parsed.expect("the agent has written the text");
+            if let Some(relabeler) = rules.relabeler() {
+                batch = relabeler.relabel_once(&batch);
             }
-        };
-        match self.format {
-            Format::Text(format) => parse_text(body, format, &mut take)?,
-            Format::Protobuf => parse_protobuf(body, self.policy.histograms, &mut take)?,
+            own.iter().for_each(|name| target.push_own(&mut batch, name, 0, 0.0));
+            batch
         }
-        metadata.into_iter().for_each(|metadata| batch.add_metadata(metadata));
-        failed.map_or(Ok(batch), Err)
     }
 
-    fn take<'b>(
-        &self,
-        series: Series<'_, 'b>,
-        batch: &mut SampleBatch,
-        shapes: &mut Shapes<'_, 'b>,
-        counts: &mut Counts,
-    ) -> Result<(), PageError> {
-        let policy = &self.policy;
-        // Samples that repeat a series do not count, but they must not let the batch grow without limit. Each check
-        // removes half of the batch or refuses the page, so the cost stays linear.
-        if policy.sample_limit > 0 && batch.len() / 2 >= policy.sample_limit {
-            *batch = self.within_limit(std::mem::take(batch), counts)?;
-        }
-        if series.has_quoted_names && policy.names == NamePolicy::Legacy && !has_legacy_names(&series) {
-            return Err(PageError::Name { series: shown(series.text) });
-        }
-        let timestamp_ms = match policy.timestamps {
-            TimestampPolicy::Page => series.timestamp_ms.unwrap_or(self.time_ms),
-            TimestampPolicy::Slot => self.time_ms,
-        };
-        if timestamp_ms.saturating_sub(self.time_ms) > AHEAD_MS_MAX {
-            counts.ahead += 1;
-            return Ok(());
-        }
-        let twice = |Twice(label)| PageError::LabelTwice { label, series: shown(series.text) };
-        let shape = shapes.of(series.labels).map_err(twice)?;
-        if let Some((limit, found, allowed)) = self.exceeded(shape, &series) {
-            return Err(PageError::LabelLimit { limit, found, allowed, series: shown(series.text) });
-        }
-        shape.push(&series, batch);
-        batch.push_value(timestamp_ms, series.value);
-        if let Some(mut extras) = series.extras {
-            extras.exemplars.retain(is_short);
-            let limit = if policy.bucket_limit == 0 { usize::MAX } else { policy.bucket_limit };
-            if let Some(histogram) = &mut extras.histogram
-                && !histogram.coarsen(policy.schema_max, limit)
-            {
-                return Err(PageError::Buckets(limit));
-            }
-            if *extras != Extras::default() {
-                batch.add_extras(*extras);
-            }
-        }
-        Ok(())
+    /// Returns the fingerprints of the agent's own series of these names.
+    pub(super) fn fingerprints_of(&self, own: &[&str]) -> Vec<u64> {
+        let mut batch = SampleBatch::default();
+        own.iter().for_each(|name| self.target.push_own(&mut batch, name, 0, 0.0));
+        batch.iter().map(|sample| sample.labels.fingerprint()).collect()
     }
 
-    /// The first label limit that is exceeded, with the value that was found and the value that is allowed.
-    fn exceeded(&self, shape: &Shape<'_>, series: &Series<'_, '_>) -> Option<(&'static str, usize, usize)> {
-        let policy = &self.policy;
-        let longest_value = if policy.label_value_length_limit == 0 {
-            0
-        } else {
-            let of_page = series.labels.iter().map(|(_, value)| value.len()).max().unwrap_or(0);
-            of_page.max(shape.longest_target_value).max(series.name.len())
-        };
-        policy.exceeded(shape.labels, shape.longest_name, longest_value)
+    /// Returns true if a series whose last sample has this time gets a staleness marker.
+    fn gets_marker(&self, time_ms: i64) -> bool {
+        self.policy.tracks_timestamps || time_ms == self.time_ms
+    }
+
+    fn check_samples(&self, samples: usize) -> Result<(), PageError> {
+        let limit = self.policy.sample_limit;
+        if limit > 0 && samples > limit { Err(PageError::TooMany(limit)) } else { Ok(()) }
     }
 }
 
-/// Adds a statement to the metadata of its family. All statements about one family follow each other on the page.
-fn note(metadata: &mut Vec<Metadata>, family: &str, statement: Statement<'_>) {
-    if metadata.last().is_none_or(|last| last.family != family) {
-        metadata.push(Metadata { family: family.to_owned(), ..Metadata::default() });
+/// After this number of series, a batch gets the room that the rest of the text probably needs.
+const FIRST_SAMPLES: usize = 64;
+/// The batch gets room for at most this many times its first series: the other lines may be much longer.
+const ROOM_TIMES_MAX: usize = 1000;
+
+/// Returns the known lines that have to be read as new ones. These include those whose series a new line has too.
+fn conflicts(reader: &Reader<'_, '_>) -> Vec<Position> {
+    let mut conflicts = reader.conflicts.clone();
+    if reader.new.lines.is_empty() {
+        return conflicts;
     }
-    let Some(last) = metadata.last_mut() else { return };
-    match statement {
-        Statement::Type(metric_type) => last.metric_type = metric_type,
-        Statement::Help(help) => last.help = help.into_owned(),
-        Statement::Unit(unit) => last.unit = unit.to_owned(),
+    for (number, (group, found)) in reader.known.groups.iter().zip(&reader.known.found).enumerate() {
+        let on_page = (0..group.lines.series).filter(|at| found.states[*at] == State::Found);
+        let repeated = on_page.filter(|at| reader.new.seen.contains_key(&group.fingerprints()[*at]));
+        conflicts.extend(repeated.map(|at| (number, at)));
     }
-}
-
-/// True if the exemplar is short enough. Receivers refuse longer ones, because OpenMetrics allows 128 characters.
-fn is_short(exemplar: &Exemplar) -> bool {
-    const CHARACTERS_MAX: usize = 128;
-    let characters = |(name, value): (&str, &str)| name.chars().count() + value.chars().count();
-    exemplar.labels.iter().map(characters).sum::<usize>() <= CHARACTERS_MAX
-}
-
-/// The beginning of a series' text, for an error message.
-fn shown(series: &str) -> String {
-    series.chars().take(120).collect()
-}
-
-/// True if all names are classic ones. Names without quotes always are, because of their syntax.
-fn has_legacy_names(series: &Series<'_, '_>) -> bool {
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    let starts_well = |name: &str| name.bytes().next().is_some_and(|first| !first.is_ascii_digit());
-    let mut labels = series.labels.iter().map(|(name, _)| name);
-    starts_well(series.name)
-        && series.name.bytes().all(|byte| is_word(byte) || byte == b':')
-        && labels.all(|name| starts_well(name) && name.bytes().all(is_word))
+    conflicts
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::LabelPolicy;
-    use alloy_formats::{Histograms, TextFormat};
+    use crate::policy::NamePolicy;
+    use alloy_formats::Histograms;
 
     fn read(page: &str, labels: LabelPolicy) -> Result<Vec<String>, String> {
         read_with(page, labels, Policy::default())
@@ -306,13 +273,14 @@ mod tests {
             format: Format::Text(TextFormat::Prometheus),
             policy: Policy { labels, sample_limit: 3, ..policy },
             rules: &SeriesRules::default(),
+            own: &[],
             lane: 1,
             time_ms: 5000,
         };
         let show = |batch: SampleBatch| {
             batch.iter().map(|s| format!("{} {} {}", s.labels, s.value, s.timestamp_ms)).collect::<Vec<_>>()
         };
-        reading.read(page.as_bytes()).map(show).map_err(|error| format!("{:#}", anyhow::Error::from(error)))
+        reading.batch(page.as_bytes()).map(show).map_err(|error| format!("{:#}", anyhow::Error::from(error)))
     }
 
     #[test]
@@ -350,8 +318,9 @@ mod tests {
         let target = [("foo", "t1"), ("exported_foo", "t2")].map(|(n, v)| (n.to_owned(), v.to_owned()));
         let (target, rules) = (TargetLabels::new(target), SeriesRules::default());
         let (format, policy) = (Format::Text(TextFormat::Prometheus), Policy::default());
-        let reading = Reading { target: &target, format, policy, rules: &rules, lane: 1, time_ms: 5000 };
-        let batch = reading.read(b"x{exported_foo=\"p2\",foo=\"p1\"} 1\n").unwrap();
+        let reading =
+            Reading { target: &target, format, policy, rules: &rules, own: &[], lane: 1, time_ms: 5000 };
+        let batch = reading.batch(b"x{exported_foo=\"p2\",foo=\"p1\"} 1\n").unwrap();
         let labels = batch.iter().next().unwrap().labels.to_string();
         assert_eq!(
             labels,
@@ -381,10 +350,11 @@ mod tests {
             format: Format::Text(TextFormat::Prometheus),
             policy: Policy { sample_limit: 3, ..Policy::default() },
             rules: &rules,
+            own: &[],
             lane: 1,
             time_ms: 5000,
         };
-        let batch = reading.read_and_count(page.as_bytes(), &mut counts);
+        let batch = reading.batch_and_counts(page.as_bytes(), &mut counts);
         let show = |batch: SampleBatch| batch.iter().map(|s| (s.labels.to_string(), s.value)).collect();
         (batch.map(show).map_err(|error| error.to_string()), counts)
     }
@@ -456,7 +426,8 @@ mod tests {
             let policy = Policy { histograms: Histograms::Native, ..policy };
             let (format, lane, time_ms) = (Format::Protobuf, 1, 5000);
             let rules = &SeriesRules::default();
-            let batch = Reading { target: &target, format, policy, rules, lane, time_ms }.read(page)?;
+            let batch =
+                Reading { target: &target, format, policy, rules, own: &[], lane, time_ms }.batch(page)?;
             let schema =
                 batch.iter().next().and_then(|sample| sample.histogram()).map(|histogram| histogram.schema);
             Ok::<_, PageError>(schema)

@@ -2,24 +2,20 @@
 //! remembered.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use alloy_formats::telemetry::Labels;
 use alloy_relabel::{CacheLimit, Relabeler, Rules};
 
-/// The relabeling rules for the series of pages (`metric_relabel_configs`), with cached results.
+/// The relabeling rules for the series of pages (`metric_relabel_configs`).
 /// Two values are equal if their rules are equal.
 #[derive(Clone, Default)]
 pub struct SeriesRules(Option<Arc<Relabeler>>);
 
-/// The time that results are cached. A series that was not seen for longer is relabeled again.
-const REMEMBER_SERIES: Duration = Duration::from_secs(600);
-
 impl SeriesRules {
-    /// Creates rules with an empty cache.
+    /// Creates the rules. They run once for each new series of a target, so they need no cache.
     pub fn new(rules: Rules) -> Self {
         let none = Labels::new::<&str, &str>([]);
-        let relabeler = || Arc::new(Relabeler::new(rules.clone(), none, CacheLimit::Age(REMEMBER_SERIES)));
+        let relabeler = || Arc::new(Relabeler::new(rules.clone(), none, CacheLimit::Entries(0)));
         SeriesRules((!rules.is_empty()).then(relabeler))
     }
 
@@ -65,10 +61,11 @@ mod tests {
         let rules = SeriesRules::new(decode_foreign::<Listed>(&rules, &[]).expect("good rules").0);
         let target = TargetLabels::new([("job".to_owned(), "j".to_owned())]);
         let format = Format::Text(TextFormat::Prometheus);
-        let reading = Reading { target: &target, format, policy, rules: &rules, lane: 1, time_ms: 5000 };
+        let reading =
+            Reading { target: &target, format, policy, rules: &rules, own: &[], lane: 1, time_ms: 5000 };
         let mut counts = Counts::default();
         let batch =
-            reading.read_and_count(page.as_bytes(), &mut counts).map_err(|error| error.to_string())?;
+            reading.batch_and_counts(page.as_bytes(), &mut counts).map_err(|error| error.to_string())?;
         Ok((batch.iter().map(|sample| sample.labels.to_string()).collect(), counts.scraped))
     }
 
@@ -95,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_equal_whatever_is_known_of_series() {
+    fn equal_rules_are_equal() {
         let rules = |regex: &str| {
             let one = json!({"rule": {"regex": regex, "action": "labeldrop"}});
             SeriesRules::new(decode_foreign::<Listed>(one.as_object().expect("an object"), &[]).unwrap().0)

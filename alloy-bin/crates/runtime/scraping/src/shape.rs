@@ -31,12 +31,6 @@ pub(super) struct Shape<'b> {
     /// value means that the label does not exist.
     names: Vec<(Cow<'b, str>, bool)>,
     parts: Vec<Part>,
-    /// Number of labels.
-    pub(super) labels: usize,
-    /// Number of bytes of the longest name.
-    pub(super) longest_name: usize,
-    /// Number of bytes of the longest value among the target's labels.
-    pub(super) longest_target_value: usize,
 }
 
 enum Part {
@@ -125,11 +119,7 @@ impl<'b> Shape<'b> {
         if let Some(pair) = sources.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(Twice(pair[0].0.to_string()));
         }
-        let longest_name = sources.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-        let of_target =
-            |(_, source): &(_, Source<'_>)| if let Source::Target(value) = source { value.len() } else { 0 };
-        let longest_target_value = sources.iter().map(of_target).max().unwrap_or(0);
-        let (labels_len, mut parts, mut run) = (sources.len(), Vec::new(), Vec::new());
+        let (mut parts, mut run) = (Vec::new(), Vec::new());
         for (name, source) in &sources {
             if let Source::Target(value) = source {
                 run.push((name.as_ref(), *value));
@@ -143,7 +133,7 @@ impl<'b> Shape<'b> {
         }
         flush(&mut run, &mut parts);
         let names = labels.iter().map(|(name, value)| (name.clone(), !value.is_empty())).collect();
-        Ok(Shape { names, parts, labels: labels_len, longest_name, longest_target_value })
+        Ok(Shape { names, parts })
     }
 
     /// Adds the labels of a series with this shape to the batch.

@@ -8,18 +8,17 @@ use anyhow::bail;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use super::fetch::{Fetcher, Packed, TooLarge};
-use super::known_series::{KnownSeries, Points};
+use super::fetch::{Fetcher, TooLarge};
+use super::known_series::KnownSeries;
 use super::metrics::ScrapeMetrics;
-use super::page::{Counts, Reading};
+use super::page::{Counts, Found, Reading};
 use super::schedule::{Clocks, Schedule, Step, Turn, now_ms, past_full_ms};
-use super::settings::{Settings, own_fingerprints};
+use super::settings::Settings;
 use super::shared_target::{Discard, SharedTarget};
 use super::slots::Slots;
 use super::spec::Spec;
-use super::staleness::{Changes, LastPage, Staleness};
 use alloy_component::{ConsumeError, Fanout, Fault, Reason, discard, report};
-use alloy_formats::telemetry::{STALE_NAN, SampleBatch, Work, shared_lane};
+use alloy_formats::telemetry::{SampleBatch, Work, shared_lane};
 use alloy_formats::{Format, TextFormat};
 use alloy_ownership::Keeper;
 use alloy_system::memory::Reservation;
@@ -72,16 +71,12 @@ pub enum Series {
     Left(Box<Left>),
 }
 
-/// The series of a run that has ended, and the settings with which they were read.
-pub struct Left {
-    staleness: Staleness,
-    spec: Arc<Spec>,
-    settings: Arc<Settings>,
-}
+/// The series of a run that has ended.
+pub struct Left(KnownSeries);
 
 impl std::fmt::Debug for Left {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Left").field("spec", &self.spec).finish_non_exhaustive()
+        f.debug_struct("Left").finish_non_exhaustive()
     }
 }
 
@@ -100,13 +95,13 @@ impl Ended {
     /// The series of the last slot, for the next owner. `None`: the page is too long to be handed
     /// over.
     pub fn series(&self) -> Option<Vec<u8>> {
-        self.life.staleness.hand_over(SERIES_BYTES_MAX)
+        self.life.series.hand_over(SERIES_BYTES_MAX)
     }
 
     /// Does the same as [`Ended::series`] for a page that is too long for a key's state, and moves as an attachment.
     pub(crate) fn long_series(&self) -> Option<Vec<u8>> {
         // Two bytes tell the format.
-        self.life.staleness.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
+        self.life.series.hand_over(alloy_ownership::ATTACHMENT_BYTES_MAX - 2)
     }
 
     /// Creates staleness markers for all series of a target that is removed permanently.
@@ -121,10 +116,9 @@ impl Ended {
 
     /// Converts the state for the next run on this agent, with other settings.
     pub fn into_before(self) -> Before {
-        let Ended { last_slot_ms, life, .. } = self;
-        let (spec, settings) = life.read_before.unwrap_or((life.spec, life.settings));
-        let left = Left { staleness: life.staleness, spec, settings };
-        let series = last_slot_ms.map_or(Series::Unknown, |_| Series::Left(Box::new(left)));
+        let Ended { last_slot_ms, ended_ms, mut life, .. } = self;
+        life.series.retire(reading(&life.spec, &life.settings, ended_ms));
+        let series = last_slot_ms.map_or(Series::Unknown, |_| Series::Left(Box::new(Left(life.series))));
         Before { done_ms: last_slot_ms, series }
     }
 
@@ -177,21 +171,14 @@ pub(crate) fn live_with(
     let (fetcher, receivers, figures, keeper) = shared;
     let slots = Slots::new(spec.key, settings.interval.as_millis() as i64);
     let Before { done_ms, series } = before;
-    let (staleness, read_before) = match series {
-        Series::Unknown => (Staleness::default(), None),
-        Series::Handed(series) => (Staleness::inherit(&series), None),
-        Series::Left(left) => {
-            let Left { staleness, spec, settings } = *left;
-            (staleness, Some((spec, settings)))
-        }
+    let series = match series {
+        Series::Unknown => KnownSeries::default(),
+        Series::Handed(series) => KnownSeries::inherit(&series),
+        Series::Left(left) => left.0,
     };
     let shared = keeper.map(|keeper| Box::new(SharedTarget::new(spec.key, keeper)));
-    let mut life = TargetScraper {
-        staleness,
-        read_before,
-        shared,
-        ..TargetScraper::new(spec, settings, fetcher, receivers, figures)
-    };
+    let mut life =
+        TargetScraper { series, shared, ..TargetScraper::new(spec, settings, fetcher, receivers, figures) };
     let mut schedule = Schedule::new(slots, done_ms, Clocks::read());
     let (mut last_slot_ms, mut last_time_ms) = (done_ms, done_ms);
     async move {
@@ -266,25 +253,13 @@ pub async fn can_scrape(spec: Arc<Spec>, settings: Arc<Settings>, fetcher: Fetch
     Box::pin(life.page(now_ms(), &mut Counts::default())).await.is_ok()
 }
 
-/// The samples of a page.
-enum Scraped {
-    /// All of the page was read. It is kept for the next scrape.
-    Whole(SampleBatch, (Packed, Format)),
-    /// The page has the series of the page before, so only its values were read.
-    Again(Points),
-}
-
 struct TargetScraper {
     spec: Arc<Spec>,
     settings: Arc<Settings>,
     fetcher: Fetcher,
     receivers: Fanout<SampleBatch>,
     figures: Arc<ScrapeMetrics>,
-    staleness: Staleness,
-    known_series: KnownSeries,
-    /// The settings with which the series of the last slot were read. Set only until the first slot
-    /// with the current settings.
-    read_before: Option<(Arc<Spec>, Arc<Settings>)>,
+    series: KnownSeries,
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
@@ -300,16 +275,13 @@ impl TargetScraper {
         receivers: Fanout<SampleBatch>,
         figures: Arc<ScrapeMetrics>,
     ) -> Self {
-        let (staleness, known_series, read_before) = (Staleness::default(), KnownSeries::default(), None);
         TargetScraper {
             spec,
             settings,
             fetcher,
             receivers,
             figures,
-            staleness,
-            known_series,
-            read_before,
+            series: KnownSeries::default(),
             shared: None,
             memory: None,
             failing: false,
@@ -330,7 +302,6 @@ impl TargetScraper {
         let mut work = Work::begin("scrape");
         work.set("url.full", &self.spec.name);
         let mut counts = Counts::default();
-        let settings = self.settings.clone();
         // IMPORTANT: a stop ends only this part. Once the receivers may have the samples, the slot has to count as taken.
         let checked = tokio::select! {
             checked = self.checked_page(time_ms, started, &mut counts) => checked,
@@ -349,22 +320,22 @@ impl TargetScraper {
         if let Some(wrong) = &wrong {
             work.failed(wrong);
         }
-        let own = |counts: Counts, added: usize| {
-            let own =
-                [duration.as_secs_f64(), counts.relabeled as f64, counts.scraped as f64, added as f64, up];
-            let (sample_limit, timeout) = (settings.policy.sample_limit, settings.limits.timeout);
-            own.into_iter().chain([body_bytes, sample_limit as f64, timeout.as_secs_f64()])
-        };
-        let (mut batch, samples) = match scraped {
-            Some(Scraped::Again(mut points)) => {
-                let samples = points.points.len();
-                let own = settings.own_series().zip(own(counts, 0));
-                points.points.extend(own.map(|(_, value)| (time_ms, value)));
-                (points.into_batch(self.spec.key), samples)
-            }
-            Some(Scraped::Whole(batch, page)) => self.whole(batch, Some(page), time_ms, &mut counts, own),
-            None => self.whole(SampleBatch::new(self.spec.key), None, time_ms, &mut counts, own),
-        };
+        self.note_left_out(counts);
+        let reading = reading(&self.spec, &self.settings, time_ms);
+        let followed = self.series.follow(scraped, reading);
+        let samples = followed.samples;
+        // The order is that of `Settings::own_series`.
+        let own = [
+            duration.as_secs_f64(),
+            counts.relabeled as f64,
+            counts.scraped as f64,
+            followed.added as f64,
+            up,
+            body_bytes,
+            self.settings.policy.sample_limit as f64,
+            self.settings.limits.timeout.as_secs_f64(),
+        ];
+        let mut batch = followed.into_batch(&own, reading);
         work.set("alloy.samples", samples);
         batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
@@ -376,7 +347,6 @@ impl TargetScraper {
             self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
             tracing::debug!(target = %self.spec.name, %error, "samples were refused");
         }
-        self.known_series.taken();
         self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
         let error =
             wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
@@ -389,7 +359,7 @@ impl TargetScraper {
         time_ms: i64,
         started: Instant,
         counts: &mut Counts,
-    ) -> Result<(anyhow::Result<(Scraped, usize)>, Duration), Discard> {
+    ) -> Result<(anyhow::Result<(Found, usize)>, Duration), Discard> {
         let scraped = match self.shared.as_deref().map(SharedTarget::reconnected) {
             Some(reconnected) => tokio::select! {
                 scraped = self.page(time_ms, counts) => scraped,
@@ -413,78 +383,8 @@ impl TargetScraper {
         if self.shared.is_some() { shared_lane(lane) } else { lane }
     }
 
-    /// Completes the samples of a page that was read whole: with staleness markers, and with the series that the agent
-    /// writes for each scrape, whose values `own` returns. The result also contains the number of samples of the page.
-    fn whole<O: Iterator<Item = f64>>(
-        &mut self,
-        mut batch: SampleBatch,
-        page: Option<(Packed, Format)>,
-        time_ms: i64,
-        counts: &mut Counts,
-        own: impl FnOnce(Counts, usize) -> O,
-    ) -> (SampleBatch, usize) {
-        let before = self.read_before.take();
-        let (samples, Changes { added, repeated }) = self.follow(&mut batch, page, time_ms, before.as_ref());
-        counts.repeated += repeated;
-        self.note_left_out(*counts);
-        for (name, value) in self.settings.own_series().zip(own(*counts, added)) {
-            self.spec.labels.push_own(&mut batch, name, time_ms, value);
-        }
-        if let Some((spec, settings)) = before {
-            let goes_on =
-                |name| spec.labels == self.spec.labels && self.settings.own_series().any(|own| own == name);
-            for name in settings.own_series().filter(|name| !goes_on(*name)) {
-                spec.labels.push_own(&mut batch, name, time_ms, STALE_NAN);
-            }
-        } else {
-            self.expect_again(&mut batch, time_ms, counts.ahead);
-        }
-        (batch, samples)
-    }
-
-    /// Prepares for a next page with the same series, if this one had those of the page before.
-    fn expect_again(&mut self, batch: &mut SampleBatch, time_ms: i64, ahead: usize) {
-        // Rules make other series of those on the page.
-        let is_plain = ahead == 0 && self.settings.rules.relabeler().is_none();
-        let page = self.staleness.same_page().filter(|_| is_plain);
-        self.known_series.read_whole(page.is_some());
-        let Some(page) = page else { return };
-        let (spec, settings) = (self.spec.clone(), self.settings.clone());
-        let whole = move |page: &LastPage| {
-            let mut batch = page.read(reading(&spec, &settings, time_ms)).unwrap_or_default();
-            for name in settings.own_series() {
-                spec.labels.push_own(&mut batch, name, time_ms, 0.0);
-            }
-            batch
-        };
-        if let Some((series, page)) =
-            self.known_series.begin(page, reading(&self.spec, &self.settings, time_ms), whole)
-        {
-            batch.set_series_id(series);
-            self.staleness.keep(page);
-        }
-    }
-
-    /// Removes repeated samples, and marks series that have ended since the slot before, which may
-    /// have been read with other settings. The result also contains the number of samples without
-    /// the markers.
-    fn follow(
-        &mut self,
-        batch: &mut SampleBatch,
-        page: Option<(Packed, Format)>,
-        time_ms: i64,
-        before: Option<&(Arc<Spec>, Arc<Settings>)>,
-    ) -> (usize, Changes) {
-        let read = batch.len();
-        let now = reading(&self.spec, &self.settings, time_ms);
-        let before = before.map_or(now, |(spec, settings)| reading(spec, settings, time_ms));
-        let own = || own_fingerprints(&self.spec, &self.settings);
-        let changes = self.staleness.follow(batch, page, now, before, own);
-        (read - changes.repeated, changes)
-    }
-
     /// Returns the samples of the target's page, and the number of bytes of the decompressed page.
-    async fn page(&mut self, time_ms: i64, counts: &mut Counts) -> anyhow::Result<(Scraped, usize)> {
+    async fn page(&mut self, time_ms: i64, counts: &mut Counts) -> anyhow::Result<(Found, usize)> {
         if let Some(refusal) = &self.settings.refusal {
             bail!("{refusal}");
         }
@@ -492,47 +392,24 @@ impl TargetScraper {
         let fetched = self.fetcher.fetch(url, &self.settings.accept, &self.settings.limits).await?;
         let content_type = fetched.content_type.as_deref();
         let reading = reading(&self.spec, &self.settings, time_ms);
-        /// The samples and the format of a page.
-        enum Read {
-            Whole(SampleBatch, Format),
-            Again(Points),
-        }
         let read = |page: &[u8]| -> anyhow::Result<_> {
-            // As in Prometheus, an empty answer is an empty page in every format.
-            if page.is_empty() {
-                return Ok((Read::Whole(SampleBatch::new(self.spec.key), reading.format), 0));
-            }
-            let format = Format::from_content_type(content_type, self.settings.fallback)?;
-            let reading = Reading { format, ..reading };
-            if let Some(points) = self.known_series.points(page, reading) {
-                (counts.scraped, counts.relabeled) = (points.points.len(), points.points.len());
-                return Ok((Read::Again(points), page.len()));
-            }
-            Ok((Read::Whole(reading.read_and_count(page, counts)?, format), page.len()))
+            // An empty answer needs no content type.
+            let format = match Format::from_content_type(content_type, self.settings.fallback) {
+                Err(_) if page.is_empty() => reading.format,
+                format => format?,
+            };
+            Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.len()))
         };
         let (read, memory) = fetched.with_page(self.spec.labels.bytes(), read).await?;
-        let (read, body_bytes) = read?;
         self.memory = Some(memory);
-        let scraped = match read {
-            Read::Whole(batch, format) => Scraped::Whole(batch, (fetched.pack(), format)),
-            Read::Again(points) => Scraped::Again(points),
-        };
-        Ok((scraped, body_bytes))
+        read
     }
 
     /// Creates staleness markers for all series that the target had.
     fn farewell(&mut self, at_ms: i64) -> SampleBatch {
-        let mut batch = SampleBatch::new(self.lane());
+        let mut batch = self.series.end_all(reading(&self.spec, &self.settings, at_ms));
+        batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
-        let before = self.read_before.take();
-        self.follow(&mut batch, None, at_ms, before.as_ref());
-        let (spec, settings) = match &before {
-            Some((spec, settings)) => (spec, settings),
-            None => (&self.spec, &self.settings),
-        };
-        for name in settings.own_series() {
-            spec.labels.push_own(&mut batch, name, at_ms, STALE_NAN);
-        }
         batch
     }
 
@@ -577,6 +454,7 @@ fn reading<'a>(spec: &'a Spec, settings: &'a Settings, time_ms: i64) -> Reading<
         format: Format::Text(TextFormat::Prometheus),
         policy: settings.policy,
         rules: &settings.rules,
+        own: settings.own_series(),
         lane: spec.key,
         time_ms,
     }

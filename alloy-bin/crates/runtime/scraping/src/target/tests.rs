@@ -1,6 +1,5 @@
 //! Tests of a target's main loop with a server that plays targets, and a receiver that remembers every sample.
 
-mod caches;
 mod known_series;
 mod shared;
 

@@ -27,9 +27,9 @@ async fn of_a_page_with_known_series_only_the_values_are_read() {
         let batches =
             tokio::time::timeout(PATIENCE, enough).await.expect("they come in time").unwrap().clone();
         living.end().await;
-        let is_known: Vec<bool> = batches.iter().map(|batch| batch.points().is_some()).collect();
-        assert_eq!(is_known[..4], [false, false, true, true], "the second page has the series of the first");
-        assert!(is_known[2..].iter().all(|is_known| *is_known), "{is_known:?}");
+        let series: Vec<_> = batches.iter().map(SampleBatch::series_id).collect();
+        assert!(series.iter().all(|one| one.is_some() && *one == series[0]), "{series:?}");
+        assert!(!batches.iter().any(SampleBatch::was_read));
         let read: Vec<Vec<Seen>> = batches.iter().map(Seen::all).collect();
         let names = |batch: &[Seen]| batch.iter().map(|seen| seen.labels.clone()).collect::<Vec<_>>();
         for (number, (batch, seen)) in batches.iter().zip(&read).enumerate() {
@@ -41,28 +41,4 @@ async fn of_a_page_with_known_series_only_the_values_are_read() {
             assert!(number == 0 || seen[0].timestamp_ms > read[number - 1][0].timestamp_ms);
         }
     }
-}
-
-#[tokio::test]
-async fn a_receiver_that_needs_labels_gets_pages_that_were_read_whole() {
-    let world = World::new().await;
-    let recorder = Arc::new(Recorder::default());
-    let both = [recorder.clone() as Arc<dyn Consumer<SampleBatch>>, Arc::new(Keeper::default())];
-    let known = Arc::new(AtomicU64::new(0));
-    /// Counts batches whose labels have not been read, and passes all on.
-    struct Counting(Arc<AtomicU64>, [Arc<dyn Consumer<SampleBatch>>; 2]);
-    #[async_trait]
-    impl Consumer<SampleBatch> for Counting {
-        async fn consume(&self, batch: &SampleBatch) -> Result<(), ConsumeError> {
-            self.0.fetch_add(u64::from(!batch.was_read()), Ordering::Relaxed);
-            self.1[0].consume(batch).await?;
-            self.1[1].consume(batch).await
-        }
-    }
-    let living = world.begin_with(None, Arc::new(Counting(known.clone(), both)));
-    let mut samples = recorder.samples.subscribe();
-    let enough = samples.wait_for(|all| all.iter().filter(|seen| seen.name == "up").count() >= 7);
-    tokio::time::timeout(PATIENCE, enough).await.expect("they come in time").unwrap();
-    living.end().await;
-    assert_eq!(count(&known), 1, "the next ones are not worth another try so soon");
 }

@@ -1,0 +1,39 @@
+//! The page that the next owner of a target gets, to find the series that end: its compression, its format, and its bytes.
+//!
+//! IMPORTANT: members with different versions read each other's pages. Earlier ones send the page as it was scraped.
+
+use std::io::Read as _;
+
+use flate2::read::GzEncoder;
+
+use super::inflate::with_inflated;
+use alloy_formats::{Format, TextFormat, compress, decompress};
+
+const FORMATS: [Format; 3] =
+    [Format::Text(TextFormat::Prometheus), Format::Text(TextFormat::OpenMetrics), Format::Protobuf];
+const GZIP: u8 = 0;
+const SNAPPY: u8 = 1;
+
+/// Compresses a page in Prometheus text: with snappy, which is fast, or else with gzip. `None`: it has `bytes_max` bytes or more even so.
+pub(super) fn pack(page: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
+    let (mut packing, mut bytes) = (SNAPPY, compress(page));
+    if bytes.len() >= bytes_max {
+        (packing, bytes) = (GZIP, Vec::new());
+        GzEncoder::new(page, flate2::Compression::fast())
+            .read_to_end(&mut bytes)
+            .expect("memory can be read");
+    }
+    (bytes.len() < bytes_max).then(|| [&[packing, 0], bytes.as_slice()].concat())
+}
+
+/// Returns the page and its format. `None`: the data is damaged.
+pub(super) fn unpack(handed: &[u8]) -> Option<(Vec<u8>, Format)> {
+    let [packing, format, bytes @ ..] = handed else { return None };
+    let page = match *packing {
+        // No limit is needed: the page was within the limit when it was received.
+        GZIP => with_inflated(bytes, usize::MAX, <[u8]>::to_vec).ok()?,
+        SNAPPY => decompress(bytes)?,
+        _ => return None,
+    };
+    Some((page, *FORMATS.get(usize::from(*format))?))
+}
