@@ -158,6 +158,94 @@ mod tests {
         assert_eq!(all, "tea");
     }
 
+    /// Returns a message whose series, kinds of metrics and flags follow from the bits of `shape`, with random points.
+    fn random_message(shape: u64, random: &mut alloy_testing::Random) -> Bytes {
+        let has = |bit: u64| shape >> bit & 1 == 1;
+        let mut point = |number: u64| {
+            let (time, value) = (1 + random.below(1000), random.below(1000));
+            let id = number + u64::from(has(number));
+            let flags = u64::from(random.below(40) == 0);
+            let value = match number {
+                0 if has(3) => format!(r#""asDouble":{value}.5"#),
+                0 | 1 => format!(r#""asInt":{value}"#),
+                _ => format!(
+                    r#""count":{value},"sum":{time},"bucketCounts":[{value},0],"explicitBounds":[{}]"#,
+                    1 + u64::from(has(4))
+                ),
+            };
+            format!(
+                r#"{{"attributes":[{{"key":"id","value":{{"intValue":{id}}}}}],"timeUnixNano":"{time}000000","flags":{flags},{value}}}"#
+            )
+        };
+        let mut metrics = [
+            format!(
+                r#"{{"name":"g","unit":"{}","gauge":{{"dataPoints":[{}]}}}}"#,
+                if has(5) { "s" } else { "" },
+                point(0)
+            ),
+            format!(
+                r#"{{"name":"s","sum":{{"aggregationTemporality":2,"isMonotonic":{},"dataPoints":[{}]}}}}"#,
+                has(6),
+                point(1)
+            ),
+            format!(
+                r#"{{"name":"h","histogram":{{"aggregationTemporality":2,"dataPoints":[{}]}}}}"#,
+                point(2)
+            ),
+        ];
+        metrics.rotate_left(usize::from(has(7)));
+        let resource = format!(
+            r#"{{"attributes":[{{"key":"service.name","value":{{"stringValue":"a"}}}},{{"key":"host","value":{{"boolValue":{}}}}}]}}"#,
+            has(8)
+        );
+        let text = format!(
+            r#"{{"resourceMetrics":[{{"resource":{resource},"scopeMetrics":[{{"metrics":[{}]}}]}}]}}"#,
+            metrics.join(",")
+        );
+        otlp_from_json(Signal::Metrics, text.as_bytes(), 1 << 20).expect("valid").body
+    }
+
+    #[test]
+    fn samples_are_the_same_with_and_without_the_cache() {
+        let random = &mut alloy_testing::Random::from_environment("CACHE_SEED", 1);
+        let (mut known_series, mut options, mut shape, mut now) =
+            (KnownSeries::default(), OPTIONS, 0, Instant::now());
+        let (mut labels, mut hits) = (std::collections::HashMap::new(), 0);
+        for step in 0..2000 {
+            match random.below(50) {
+                0 | 1 => shape ^= 1 << random.below(9),
+                2 => options.suffixes ^= true,
+                3 => options.resource_labels ^= true,
+                4 => now += WHOLE_AFTER,
+                _ => now += Duration::from_secs(1),
+            }
+            let body = random_message(shape, random);
+            let resource = Resource::all(&body).next().expect("a resource");
+            let mut translated = resource.translate(options, &Deltas::default(), now);
+            let expected: Vec<_> = translated.samples.iter().map(|sample| sample.labels.to_owned()).collect();
+            let series = match known_series.look(&resource, options, now) {
+                Next::Translate => None,
+                Next::Expect(read) => {
+                    known_series.expect(&mut translated, &read, now);
+                    translated.samples.series_id()
+                }
+                Next::Again(series, points) => {
+                    assert!(are_same(&translated.samples, &points), "step {step}");
+                    hits += 1;
+                    Some(series)
+                }
+            };
+            if let Some(series) = series {
+                assert_eq!(
+                    *labels.entry(series).or_insert_with(|| expected.clone()),
+                    expected,
+                    "step {step}"
+                );
+            }
+        }
+        assert!(hits > 300, "only {hits} messages came from the cache");
+    }
+
     #[test]
     fn senders_without_known_series_are_mostly_left_alone() {
         let now = Instant::now();
