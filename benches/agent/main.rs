@@ -4,10 +4,13 @@
 //! | --- | --- |
 //! | `rivals.rs` | adapters: how each agent is configured and started |
 //! | `pages.rs` | many targets on one port: pages made once, another variant at each scrape |
+//! | `content.rs` | the series and values of these pages |
+//! | `tls.rs` | TLS in front of targets and endpoint |
 //! | `receiver.rs` | remote write and Loki push; decodes and accounts for everything it counts |
 //! | `log_files.rs` | log files with numbered lines |
 //! | `process.rs` | the agent under test: its processor time and memory, by `/proc` |
 //! | `metrics.rs` | scenarios of scraping |
+//! | `changes.rs` | scenarios of pages that change, and of rules |
 //! | `crowd.rs` | scenarios of size: very many targets, very many series |
 //! | `logs.rs` | scenarios of log files |
 //! | `soak.rs` | half an hour under churn, with a verdict |
@@ -16,6 +19,8 @@
 //! README.md beside this file says how to get the rivals.
 #![forbid(unsafe_code)]
 
+mod changes;
+mod content;
 mod crowd;
 mod log_files;
 mod logs;
@@ -26,6 +31,7 @@ mod receiver;
 mod report;
 mod rivals;
 mod soak;
+mod tls;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,7 +45,7 @@ use rivals::Rival;
 /// What is measured, and of whom.
 #[derive(Parser)]
 struct Options {
-    /// scrape-small, scrape-mid, scrape-large, away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
+    /// kubernetes, changes, scrape-small, scrape-mid, scrape-large, away, backlog, targets, series, logs-plain, logs-cri, logs-tail, logs-kill,
     /// logs-idle, soak.
     #[arg(required = true)]
     scenarios: Vec<String>,
@@ -102,6 +108,14 @@ fn main() -> anyhow::Result<()> {
     let (mut is_bad, mut above) = (false, Vec::new());
     for scenario in &options.scenarios {
         let agents: Vec<&Rival> = options.agents.iter().filter(|rival| rival.kind.can(scenario)).collect();
+        if scenario == "changes" {
+            for rival in agents {
+                let run = Run { folder: run.folder.join(rival.name()), ..run };
+                println!("{}", runtime.block_on(changes::compare(rival, &run))?);
+                std::fs::remove_dir_all(&run.folder)?;
+            }
+            continue;
+        }
         let mut rounds: Vec<Vec<_>> = agents.iter().map(|_| Vec::new()).collect();
         for _ in 0..options.rounds {
             for (rival, rounds) in agents.iter().zip(&mut rounds) {
@@ -134,6 +148,7 @@ async fn measure(scenario: &str, rival: &Rival, run: &Run) -> anyhow::Result<Vec
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
     let run = &Run { folder, ..*run };
     let cells = match scenario {
+        "kubernetes" => changes::kubernetes(rival, run).await,
         "scrape-small" => metrics::scrape(rival, run, &pages::SMALL).await,
         "scrape-mid" => metrics::scrape(rival, run, &pages::MID).await,
         "scrape-large" => metrics::scrape(rival, run, &pages::LARGE).await,

@@ -2,7 +2,6 @@
 //! 45 % of the values have moved.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -14,6 +13,9 @@ use flate2::{Compression, write::GzEncoder};
 use http::{HeaderValue, Request, Response, header};
 use hyper::body::Incoming;
 
+pub(crate) use super::content::Kind;
+use super::content::{Content, Format};
+
 /// Which pages there are.
 pub(crate) struct Shape {
     pub(crate) targets: usize,
@@ -22,16 +24,6 @@ pub(crate) struct Shape {
     pub(crate) distinct: usize,
     pub(crate) variants: usize,
     pub(crate) kinds: [Kind; 2],
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Few labels, some thousand names: a node exporter.
-    Node,
-    /// Histograms by path: an instrumented service.
-    Service,
-    /// Seven long labels: cAdvisor, kube-state-metrics.
-    Container,
 }
 
 pub(crate) const SMALL: Shape =
@@ -53,32 +45,43 @@ pub(crate) struct Pages {
 }
 
 struct Site {
-    series: u64,
-    pages: Vec<Vec<Page>>,
+    /// The variants of each different page.
+    pages: Vec<Arc<[Page]>>,
     /// Of so many targets the last never answers; 0: all answer.
     hangs_every: usize,
     visits: Mutex<HashMap<usize, Vec<i64>>>,
 }
 
-struct Page {
-    plain: Bytes,
+/// A page, compressed with gzip, which all agents ask for.
+pub(crate) struct Page {
     gzip: Bytes,
+    series: u64,
+    format: Format,
+}
+
+impl Page {
+    /// Makes the first variants of a page.
+    pub(crate) fn variants(content: Content, count: usize) -> anyhow::Result<Arc<[Page]>> {
+        let page = |variant| {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+            encoder.write_all(&content.page(variant))?;
+            Ok(Page { gzip: encoder.finish()?.into(), series: content.series as u64, format: content.format })
+        };
+        (0..count).map(page).collect()
+    }
 }
 
 impl Pages {
     pub(crate) async fn start(shape: &Shape, hangs_every: usize) -> anyhow::Result<Pages> {
-        let page = |index: usize, variant: usize| {
-            let plain = text(shape.kinds[index % 2], index, shape.series, variant);
-            let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-            encoder.write_all(plain.as_bytes())?;
-            Ok(Page { gzip: encoder.finish()?.into(), plain: plain.into() })
-        };
-        let distinct = 0..shape.distinct.min(shape.targets);
-        let pages = distinct
-            .map(|index| (0..shape.variants).map(|variant| page(index, variant)).collect())
-            .collect::<anyhow::Result<Vec<Vec<Page>>>>()?;
-        let site =
-            Arc::new(Site { series: shape.series as u64, pages, hangs_every, visits: Mutex::default() });
+        let content = |index: usize| Content::new(shape.kinds[index % 2], index, shape.series);
+        let pages = (0..shape.distinct.min(shape.targets))
+            .map(|index| Page::variants(content(index), shape.variants));
+        Pages::serve(pages.collect::<anyhow::Result<_>>()?, hangs_every).await
+    }
+
+    /// Serves these pages. Further targets have the same ones again.
+    pub(crate) async fn serve(pages: Vec<Arc<[Page]>>, hangs_every: usize) -> anyhow::Result<Pages> {
+        let site = Arc::new(Site { pages, hangs_every, visits: Mutex::default() });
         let server = Server::start((Ipv4Addr::UNSPECIFIED, 0).into(), site.clone()).await?;
         Ok(Pages { server, site })
     }
@@ -86,10 +89,7 @@ impl Pages {
     /// Each target has its own address, as in a real network: agents keep a connection to each.
     pub(crate) fn address(&self) -> impl Fn(usize) -> SocketAddr + use<> {
         let port = self.server.address().port();
-        move |index| {
-            let [_, a, b, c] = (index as u32 + 1).to_be_bytes();
-            (Ipv4Addr::new(127, a + 1, b, c), port).into()
-        }
+        move |index| address(index, port)
     }
 
     /// Nobody is served any more.
@@ -101,7 +101,8 @@ impl Pages {
     pub(crate) fn served(&self) -> u64 {
         let visits = self.site.visits.lock().expect("no code panics while holding it");
         let answered = visits.iter().filter(|(index, _)| !self.site.hangs(**index));
-        answered.map(|(_, times)| times.len() as u64).sum::<u64>() * self.site.series
+        let pages = &self.site.pages;
+        answered.map(|(index, times)| times.len() as u64 * pages[index % pages.len()][0].series).sum()
     }
 
     /// How many targets were scraped, and the longest time that one of those that answer was not, in seconds. The first
@@ -139,85 +140,20 @@ impl Handler for Site {
         }
         let variants = &self.pages[index % self.pages.len()];
         let page = &variants[visit % variants.len()];
-        let accepts = request.headers().get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-        let is_packed = accepts.is_some_and(|value| value.contains("gzip"));
-        let mut response = answer(200, if is_packed { page.gzip.clone() } else { page.plain.clone() });
+        let mut response = answer(200, page.gzip.clone());
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4"));
-        if is_packed {
-            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-        }
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(page.format.content_type()));
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         Ok(response)
     }
+}
+
+/// Returns the address of the target with this index.
+pub(crate) fn address(index: usize, port: u16) -> SocketAddr {
+    let [_, a, b, c] = (index as u32 + 1).to_be_bytes();
+    (Ipv4Addr::new(127, a + 1, b, c), port).into()
 }
 
 pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
 }
-
-/// A page of exactly so many series.
-fn text(kind: Kind, page: usize, series: usize, variant: usize) -> String {
-    /// The metrics of each container. Its labels are the same in all of them.
-    const CONTAINER_METRICS: usize = 50;
-    let members = if kind == Kind::Container { series.div_ceil(CONTAINER_METRICS) } else { 20 };
-    let mut text = String::with_capacity(series * 120);
-    for at in 0..series {
-        let (family, member) = (at / members, at % members);
-        let name = match kind {
-            Kind::Node => {
-                format!("node_{}_{}_{family}_total", SUBJECTS[family % 8], SUBJECTS[family / 8 % 8])
-            }
-            Kind::Service => format!("http_{}_{family}_seconds_bucket", SUBJECTS[family % 8]),
-            Kind::Container => format!("container_{}_{family}_bytes_total", SUBJECTS[family % 8]),
-        };
-        if member == 0 {
-            let kind = if kind == Kind::Service { "histogram" } else { "counter" };
-            let family = name.trim_end_matches("_bucket");
-            write!(text, "# HELP {family} What is counted of this family.\n# TYPE {family} {kind}\n")
-                .expect("a String takes every write");
-        }
-        let seed = mix((page * 1_000_003 + member) as u64);
-        let labels = match kind {
-            Kind::Node => format!("device=\"sd{member}\",mode=\"{}\"", SUBJECTS[member % 8]),
-            Kind::Service => format!(
-                "method=\"GET\",path=\"/api/v1/item/{family}\",status=\"200\",le=\"{}\"",
-                BOUNDS[member]
-            ),
-            Kind::Container => format!(
-                "container=\"app-{member}\",id=\"/kubepods/burstable/pod{seed:016x}/{:016x}{seed:016x}\",image=\"registry.example/team/app-{member}:1.{}\",name=\"k8s_app-{member}_{:016x}\",namespace=\"team-{}\",pod=\"app-{member}-{:08x}-{:05x}\"",
-                mix(seed),
-                seed % 40,
-                mix(seed + 1),
-                seed % 12,
-                seed >> 32,
-                seed & 0xf_ffff
-            ),
-        };
-        let seed = mix((page * 1_000_003 + at) as u64);
-        let moves = seed % 100 < 45;
-        let value = seed % 1_000_000 + if moves { (variant as u64 + 1) * (seed % 977) } else { 0 };
-        // One of eight is a measured number with all its digits.
-        if seed.is_multiple_of(8) {
-            writeln!(text, "{name}{{{labels}}} {}", value as f64 / 977.0)
-        } else {
-            writeln!(text, "{name}{{{labels}}} {value}")
-        }
-        .expect("a String takes every write");
-    }
-    text
-}
-
-/// SplitMix64's last step.
-fn mix(seed: u64) -> u64 {
-    let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
-const SUBJECTS: [&str; 8] =
-    ["cpu", "disk", "memory", "network", "requests", "filesystem", "scheduler", "queue"];
-const BOUNDS: [&str; 20] = [
-    "0.001", "0.0025", "0.005", "0.01", "0.025", "0.05", "0.075", "0.1", "0.15", "0.25", "0.5", "0.75", "1",
-    "1.5", "2.5", "5", "7.5", "10", "30", "+Inf",
-];

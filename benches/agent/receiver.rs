@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::messages::{PushRequest, Sample, WriteRequest, WriteRequest2};
@@ -26,8 +27,8 @@ pub(crate) struct Receiver {
     endpoint: Arc<Endpoint>,
 }
 
-#[derive(Default)]
-struct Endpoint(Mutex<Books>);
+/// The books, and the time before each answer.
+struct Endpoint(Mutex<Books>, Duration);
 
 /// What has come.
 #[derive(Default)]
@@ -86,9 +87,18 @@ pub(crate) struct Verdict {
 
 impl Receiver {
     pub(crate) async fn start() -> anyhow::Result<Receiver> {
-        let endpoint = Arc::new(Endpoint::default());
+        Receiver::at_distance(Duration::ZERO).await
+    }
+
+    /// Starts an endpoint that waits for this time before each answer.
+    pub(crate) async fn at_distance(round_trip: Duration) -> anyhow::Result<Receiver> {
+        let endpoint = Arc::new(Endpoint(Mutex::default(), round_trip));
         let server = Server::start((Ipv4Addr::LOCALHOST, 0).into(), endpoint.clone()).await?;
         Ok(Receiver { server, endpoint })
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.server.address()
     }
 
     pub(crate) fn write_url(&self) -> String {
@@ -118,6 +128,9 @@ impl Handler for Endpoint {
     async fn handle(&self, _peer: SocketAddr, request: Request<Incoming>) -> Result<Response<Body>, HangUp> {
         let (head, body) = request.into_parts();
         let body = body.collect().await.map_err(|_| HangUp)?.to_bytes();
+        if !self.1.is_zero() {
+            tokio::time::sleep(self.1).await;
+        }
         let mut books = self.0.lock().expect("no code panics while holding it");
         let taken = match head.uri.path() {
             "/api/v1/write" => books.take_samples(&head.headers, &body),

@@ -69,6 +69,17 @@ pub(crate) struct Scrapes<'a> {
     pub(crate) write_url: &'a str,
 }
 
+/// The settings of scrapes that differ from the defaults.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Pipeline {
+    /// True if targets and endpoint use TLS. Their certificate is not verified.
+    pub(crate) has_tls: bool,
+    /// True if series are relabeled before they are written: one metric in eight is dropped, and one label.
+    pub(crate) relabels: bool,
+    /// True if the endpoint has a rule that matches nothing.
+    pub(crate) has_write_rule: bool,
+}
+
 /// What to follow, and where it goes.
 pub(crate) struct Follows<'a> {
     pub(crate) logs: &'a Path,
@@ -83,14 +94,30 @@ impl Rival {
 
     /// Scrapes, with its storage in that folder.
     pub(crate) fn scrape(&self, folder: &Path, work: &Scrapes<'_>) -> anyhow::Result<Process> {
+        self.scrape_with(folder, work, Pipeline::default())
+    }
+
+    /// Does the same with other settings.
+    pub(crate) fn scrape_with(
+        &self,
+        folder: &Path,
+        work: &Scrapes<'_>,
+        pipeline: Pipeline,
+    ) -> anyhow::Result<Process> {
         let address = free_addresses(1)?[0];
+        let write_rules = if pipeline.has_write_rule { WRITE_RULES } else { "[]" };
         let storage = folder.join("storage");
         let arguments = match self.kind {
-            Kind::Ours => ours(folder, address, &alloy_scrapes(work, "prometheus.WriteRequest"))?,
-            Kind::Ours2 => ours(folder, address, &alloy_scrapes(work, "io.prometheus.write.v2.Request"))?,
+            Kind::Ours => ours(folder, address, &alloy_scrapes(work, pipeline, "prometheus.WriteRequest"))?,
+            Kind::Ours2 => {
+                ours(folder, address, &alloy_scrapes(work, pipeline, "io.prometheus.write.v2.Request"))?
+            }
             Kind::Prometheus => {
-                let write = format!("remote_write:\n- url: {}\n", work.write_url);
-                let config = write_file(folder, "scrape.yml", &(yaml_scrapes(work) + &write))?;
+                let write = format!(
+                    "remote_write:\n- url: {}\n  tls_config: {{insecure_skip_verify: true}}\n  write_relabel_configs: {write_rules}\n",
+                    work.write_url
+                );
+                let config = write_file(folder, "scrape.yml", &(yaml_scrapes(work, pipeline) + &write))?;
                 vec![
                     format!("--config.file={config}"),
                     "--enable-feature=agent".to_owned(),
@@ -100,10 +127,16 @@ impl Rival {
                 ]
             }
             Kind::Vmagent => vec![
-                format!("-promscrape.config={}", write_file(folder, "scrape.yml", &yaml_scrapes(work))?),
+                format!(
+                    "-promscrape.config={}",
+                    write_file(folder, "scrape.yml", &yaml_scrapes(work, pipeline))?
+                ),
                 format!("-remoteWrite.url={}", work.write_url),
                 format!("-remoteWrite.tmpDataPath={}", storage.display()),
                 "-remoteWrite.forcePromProto".to_owned(),
+                "-remoteWrite.tlsInsecureSkipVerify".to_owned(),
+                format!("-remoteWrite.urlRelabelConfig={}", write_file(folder, "write.yml", write_rules)?),
+                "-promscrape.maxScrapeSize=64MB".to_owned(),
                 format!("-httpListenAddr={address}"),
             ],
             Kind::Promtail => anyhow::bail!("promtail scrapes nothing"),
@@ -166,7 +199,33 @@ fn write_file(folder: &Path, name: &str, text: &str) -> anyhow::Result<String> {
     Ok(path.display().to_string())
 }
 
-fn alloy_scrapes(work: &Scrapes<'_>, message: &str) -> String {
+/// The rules of [`Pipeline`], in YAML and in Alloy's language.
+const WRITE_RULES: &str = "[{action: drop, source_labels: [__name__], regex: nothing_.*}]";
+const RULES: &str =
+    "[{action: drop, source_labels: [__name__], regex: '[a-z]+_queue_.*'}, {action: labeldrop, regex: name}]";
+const ALLOY_WRITE_RULES: &str = r#"write_relabel_config {
+			action        = "drop"
+			source_labels = ["__name__"]
+			regex         = "nothing_.*"
+		}"#;
+const ALLOY_RULES: &str = r#"prometheus.relabel "bench" {
+	forward_to = [prometheus.remote_write.bench.receiver]
+	rule {
+		action        = "drop"
+		source_labels = ["__name__"]
+		regex         = "[a-z]+_queue_.*"
+	}
+	rule {
+		action = "labeldrop"
+		regex  = "name"
+	}
+}"#;
+
+fn alloy_scrapes(work: &Scrapes<'_>, pipeline: Pipeline, message: &str) -> String {
+    let (scheme, tls) =
+        if pipeline.has_tls { ("https", "tls_config { insecure_skip_verify = true }") } else { ("http", "") };
+    let (next, rules) = if pipeline.relabels { ("relabel", ALLOY_RULES) } else { ("remote_write", "") };
+    let write_rules = if pipeline.has_write_rule { ALLOY_WRITE_RULES } else { "" };
     let mut targets = String::new();
     for index in 0..work.count {
         writeln!(
@@ -180,14 +239,19 @@ fn alloy_scrapes(work: &Scrapes<'_>, message: &str) -> String {
         r#"prometheus.scrape "bench" {{
 	targets         = [
 {targets}]
-	forward_to      = [prometheus.remote_write.bench.receiver]
+	forward_to      = [prometheus.{next}.bench.receiver]
 	scrape_interval = "{0}s"
 	scrape_timeout  = "{1}s"
+	scheme          = "{scheme}"
+	{tls}
 }}
+{rules}
 prometheus.remote_write "bench" {{
 	endpoint {{
 		url              = "{2}"
 		protobuf_message = "{message}"
+		{tls}
+		{write_rules}
 	}}
 }}
 "#,
@@ -197,10 +261,13 @@ prometheus.remote_write "bench" {{
     )
 }
 
-fn yaml_scrapes(work: &Scrapes<'_>) -> String {
+fn yaml_scrapes(work: &Scrapes<'_>, pipeline: Pipeline) -> String {
+    let scheme = if pipeline.has_tls { "https" } else { "http" };
+    let rules = if pipeline.relabels { RULES } else { "[]" };
     let timeout = work.interval_s.min(10);
     let mut text = format!(
-        "global: {{scrape_interval: {}s, scrape_timeout: {timeout}s}}\nscrape_configs:\n- job_name: bench\n  static_configs:\n",
+        "global: {{scrape_interval: {}s, scrape_timeout: {timeout}s}}\nscrape_configs:\n- job_name: bench\n  scheme: {scheme}\n  \
+         tls_config: {{insecure_skip_verify: true}}\n  metric_relabel_configs: {rules}\n  static_configs:\n",
         work.interval_s
     );
     for index in 0..work.count {
