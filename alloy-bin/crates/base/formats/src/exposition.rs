@@ -22,7 +22,7 @@ use self::comment::Line;
 pub(super) use self::comment::is_unit_of;
 pub use self::outline::Outline;
 use super::label_float;
-use super::page_item::{Item, LabelPair, NORMAL_NAN, Series};
+use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PageSink, Series};
 use crate::telemetry::{Exemplar, Extras, Labels, MetricType};
 
 /// The reason why a page was refused, and the position of the error.
@@ -73,40 +73,14 @@ pub fn parse_text<'b>(
     format: TextFormat,
     sink: &mut impl FnMut(Item<'_, 'b>),
 ) -> Result<(), ParseError> {
-    struct AllItems<S>(S);
-    impl<'b, S: FnMut(Item<'_, 'b>)> TextSink<'b> for AllItems<S> {
-        fn item(&mut self, item: Item<'_, 'b>) {
-            self.0(item);
-        }
-    }
     parse_text_into(body, format, &mut AllItems(sink))
-}
-
-/// Receives the content of a page. A sink that knows series from an earlier page saves the parser most of its work.
-pub trait TextSink<'b> {
-    /// Takes metadata, or a sample whose series was parsed.
-    fn item(&mut self, item: Item<'_, 'b>);
-
-    /// Returns true if the sink knows any series.
-    fn knows_series(&self) -> bool {
-        false
-    }
-
-    /// Returns true if `text` was the [`Series::text`] of a sample on a page of the same format, and the sink does not
-    /// need its labels again. The rest of the line then goes to [`point`](TextSink::point).
-    fn recognize(&mut self, _text: &[u8]) -> bool {
-        false
-    }
-
-    /// Takes the sample of the series that was recognized last.
-    fn point(&mut self, _value: f64, _timestamp_ms: Option<i64>, _extras: Option<Box<Extras>>) {}
 }
 
 /// Does the same as [`parse_text`], but skips the names and labels of the series that `sink` recognizes.
 pub fn parse_text_into<'b>(
     body: &'b [u8],
     format: TextFormat,
-    sink: &mut dyn TextSink<'b>,
+    sink: &mut dyn PageSink<'b>,
 ) -> Result<(), ParseError> {
     let (mut start, mut metric_type) = (0, MetricType::Unknown);
     loop {
@@ -166,7 +140,7 @@ struct Scanner<'b> {
 }
 
 impl<'b> Scanner<'b> {
-    fn page(&mut self, sink: &mut dyn TextSink<'b>) -> Result<(), Expected> {
+    fn page(&mut self, sink: &mut dyn PageSink<'b>) -> Result<(), Expected> {
         let (mut labels, knows_series) = (Vec::new(), sink.knows_series());
         loop {
             self.blanks();
@@ -186,7 +160,7 @@ impl<'b> Scanner<'b> {
     }
 
     /// Reads the line if the sink recognizes its series.
-    fn known_series(&mut self, sink: &mut dyn TextSink<'b>) -> Result<bool, Expected> {
+    fn known_series(&mut self, sink: &mut dyn PageSink<'b>) -> Result<bool, Expected> {
         let Some(text) = series_text(&self.bytes[self.at..]).filter(|text| sink.recognize(text)) else {
             return Ok(false);
         };
@@ -211,7 +185,7 @@ impl<'b> Scanner<'b> {
     fn series(
         &mut self,
         labels: &mut Vec<LabelPair<'b>>,
-        sink: &mut dyn TextSink<'b>,
+        sink: &mut dyn PageSink<'b>,
     ) -> Result<(), Expected> {
         labels.clear();
         let start = self.at;

@@ -14,7 +14,8 @@ use std::borrow::Cow;
 use self::histogram::Histogram;
 use super::exposition::is_unit_of;
 use super::label_float::write_float;
-use super::page_item::{Item, LabelPair, NORMAL_NAN, Series, Statement};
+use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PageSink, Series, Statement};
+use super::protobuf::put_bytes;
 use super::wire::{Fault, Field, Fields, delimited_message};
 use crate::proto::exposition::{
     counter, exemplar, label_pair, metric, metric_family, metric_type, quantile, summary,
@@ -54,6 +55,15 @@ pub fn parse_protobuf<'b>(
     histograms: Histograms,
     sink: &mut impl FnMut(Item<'_, 'b>),
 ) -> Result<(), ProtobufError> {
+    parse_protobuf_into(body, histograms, &mut AllItems(sink))
+}
+
+/// Does the same as [`parse_protobuf`], but skips the labels of the series that `sink` recognizes.
+pub fn parse_protobuf_into<'b>(
+    body: &'b [u8],
+    histograms: Histograms,
+    sink: &mut dyn PageSink<'b>,
+) -> Result<(), ProtobufError> {
     let mut rest = body;
     let mut names = Names::default();
     while !rest.is_empty() {
@@ -75,6 +85,8 @@ struct Names {
     sum: String,
     bucket: String,
     value: String,
+    /// The bytes that stand for a series: the name of its family, its encoded labels, its suffix and its bound.
+    series: Vec<u8>,
 }
 
 struct Family<'b> {
@@ -125,7 +137,7 @@ impl<'b> Family<'b> {
         &self,
         histograms: Histograms,
         names: &mut Names,
-        sink: &mut impl FnMut(Item<'_, 'b>),
+        sink: &mut dyn PageSink<'b>,
     ) -> Result<(), Fault<'b>> {
         let mut labels = Vec::new();
         let mut is_first = true;
@@ -134,20 +146,24 @@ impl<'b> Family<'b> {
             if std::mem::take(&mut is_first) {
                 self.give_metadata(names, sink);
             }
-            let metric = Metric::read(field.bytes()?, self.metric_type, &mut labels)?;
-            let mut giver = Giver { family: self, names, timestamp_ms: metric.timestamp_ms, sink };
+            let message = field.bytes()?;
+            names.series.clear();
+            put_bytes(&mut names.series, 0, self.name.as_bytes());
+            let metric = Metric::read(message, self.metric_type, &mut names.series)?;
+            let (timestamp_ms, labels) = (metric.timestamp_ms, &mut labels);
+            let mut giver = Giver { family: self, names, timestamp_ms, unread: Some(message), labels, sink };
             match self.metric_type {
-                MetricType::Summary => giver.summary(metric.value, &mut labels)?,
+                MetricType::Summary => giver.summary(metric.value)?,
                 MetricType::Histogram | MetricType::GaugeHistogram => {
-                    giver.histogram(metric.value, histograms, &mut labels)?;
+                    giver.histogram(metric.value, histograms)?
                 }
-                _ => giver.simple(metric.value, &labels)?,
+                _ => giver.simple(metric.value)?,
             }
         }
         Ok(())
     }
 
-    fn give_metadata(&self, names: &mut Names, sink: &mut impl FnMut(Item<'_, 'b>)) {
+    fn give_metadata(&self, names: &mut Names, sink: &mut dyn PageSink<'b>) {
         for (name, suffix) in
             [(&mut names.count, "_count"), (&mut names.sum, "_sum"), (&mut names.bucket, "_bucket")]
         {
@@ -155,9 +171,9 @@ impl<'b> Family<'b> {
             name.push_str(self.name);
             name.push_str(suffix);
         }
-        sink(Item::Metadata(self.name, Statement::Type(self.metric_type)));
-        sink(Item::Metadata(self.name, Statement::Help(Cow::Borrowed(self.help))));
-        sink(Item::Metadata(self.name, Statement::Unit(self.unit)));
+        sink.item(Item::Metadata(self.name, Statement::Type(self.metric_type)));
+        sink.item(Item::Metadata(self.name, Statement::Help(Cow::Borrowed(self.help))));
+        sink.item(Item::Metadata(self.name, Statement::Unit(self.unit)));
     }
 }
 
@@ -168,12 +184,8 @@ struct Metric<'b> {
 }
 
 impl<'b> Metric<'b> {
-    fn read(
-        message: &'b [u8],
-        metric_type: MetricType,
-        labels: &mut Vec<LabelPair<'b>>,
-    ) -> Result<Self, Fault<'b>> {
-        labels.clear();
+    /// Reads a metric, and appends its labels to `series` without decoding them.
+    fn read(message: &'b [u8], metric_type: MetricType, series: &mut Vec<u8>) -> Result<Self, Fault<'b>> {
         let value_field = match metric_type {
             MetricType::Gauge => metric::GAUGE,
             MetricType::Counter => metric::COUNTER,
@@ -185,7 +197,7 @@ impl<'b> Metric<'b> {
         for field in Fields::of(message) {
             let (number, field) = field?;
             match number {
-                metric::LABEL => labels.push(label(field.bytes()?)?),
+                metric::LABEL => put_bytes(series, 0, field.bytes()?),
                 metric::TIMESTAMP_MS => {
                     metric.timestamp_ms = Some(field.integer()? as i64).filter(|at| *at != 0)
                 }
@@ -198,16 +210,19 @@ impl<'b> Metric<'b> {
 }
 
 /// Passes the samples of one metric to the sink.
-struct Giver<'f, 'b, S> {
+struct Giver<'f, 'b> {
     family: &'f Family<'b>,
     names: &'f mut Names,
     timestamp_ms: Option<i64>,
-    sink: &'f mut S,
+    /// The metric's message, until its labels are needed.
+    unread: Option<&'b [u8]>,
+    labels: &'f mut Vec<LabelPair<'b>>,
+    sink: &'f mut dyn PageSink<'b>,
 }
 
-impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
+impl<'b> Giver<'_, 'b> {
     /// Reads a gauge, a counter or an untyped value.
-    fn simple(&mut self, message: &'b [u8], labels: &[LabelPair<'b>]) -> Result<(), Fault<'b>> {
+    fn simple(&mut self, message: &'b [u8]) -> Result<(), Fault<'b>> {
         let mut value = 0.0;
         let mut extras = None;
         for field in Fields::of(message) {
@@ -219,11 +234,10 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
                 _ => {}
             }
         }
-        self.sample(Name::Family, labels, value, extras);
-        Ok(())
+        self.sample(Name::Family, None, value, extras)
     }
 
-    fn summary(&mut self, message: &'b [u8], labels: &mut Vec<LabelPair<'b>>) -> Result<(), Fault<'b>> {
+    fn summary(&mut self, message: &'b [u8]) -> Result<(), Fault<'b>> {
         let (mut count, mut sum) = (0, 0.0);
         for field in Fields::of(message) {
             match field? {
@@ -232,8 +246,8 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
                 _ => {}
             }
         }
-        self.sample(Name::Count, labels, count as f64, None);
-        self.sample(Name::Sum, labels, sum, None);
+        self.sample(Name::Count, None, count as f64, None)?;
+        self.sample(Name::Sum, None, sum, None)?;
         for field in Fields::of(message) {
             let (summary::QUANTILE, field) = field? else { continue };
             let (mut quantile, mut value) = (0.0, 0.0);
@@ -244,17 +258,12 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
                     _ => {}
                 }
             }
-            self.labelled(Name::Family, labels, ("quantile", quantile), value, None);
+            self.sample(Name::Family, Some(("quantile", quantile)), value, None)?;
         }
         Ok(())
     }
 
-    fn histogram(
-        &mut self,
-        message: &'b [u8],
-        histograms: Histograms,
-        labels: &mut Vec<LabelPair<'b>>,
-    ) -> Result<(), Fault<'b>> {
+    fn histogram(&mut self, message: &'b [u8], histograms: Histograms) -> Result<(), Fault<'b>> {
         let is_gauge = self.family.metric_type == MetricType::GaugeHistogram;
         let histogram = Histogram::read(message, is_gauge)?;
         let (mut is_native, mut is_classic) = (false, true);
@@ -263,67 +272,86 @@ impl<'b, S: FnMut(Item<'_, 'b>)> Giver<'_, 'b, S> {
         }
         if is_native {
             let extras = histogram.native_extras(message)?;
-            self.sample(Name::Family, labels, histogram.sum, Some(Box::new(extras)));
+            self.sample(Name::Family, None, histogram.sum, Some(Box::new(extras)))?;
         }
         if !is_classic {
             return Ok(());
         }
         let count = histogram.count();
-        self.sample(Name::Count, labels, count, None);
-        self.sample(Name::Sum, labels, histogram.sum, None);
+        self.sample(Name::Count, None, count, None)?;
+        self.sample(Name::Sum, None, histogram.sum, None)?;
         let mut has_infinity = false;
         for bucket in Histogram::buckets(message) {
             let bucket = bucket?;
             has_infinity |= bucket.upper_bound == f64::INFINITY;
             let extras = bucket.exemplar.map(exemplar).transpose()?;
             let extras = extras.map(|exemplar| with_exemplars(vec![exemplar]));
-            self.labelled(Name::Bucket, labels, ("le", bucket.upper_bound), bucket.count, extras);
+            self.sample(Name::Bucket, Some(("le", bucket.upper_bound)), bucket.count, extras)?;
         }
         if !has_infinity {
-            self.labelled(Name::Bucket, labels, ("le", f64::INFINITY), count, None);
+            self.sample(Name::Bucket, Some(("le", f64::INFINITY)), count, None)?;
         }
         Ok(())
     }
 
-    /// Passes on a sample with one additional label. The label's value is written into a reused
-    /// buffer.
-    fn labelled(
+    /// Passes on a sample. `bound` is the name and the value of an additional label.
+    fn sample(
         &mut self,
         name: Name,
-        labels: &mut Vec<LabelPair<'b>>,
-        (label, number): (&'static str, f64),
+        bound: Option<(&'static str, f64)>,
         value: f64,
         extras: Option<Box<Extras>>,
-    ) {
-        let mut text = std::mem::take(&mut self.names.value);
-        text.clear();
-        write_float(&mut text, number);
-        labels.push((Cow::Borrowed(label), Cow::Owned(text)));
-        self.sample(name, labels, value, extras);
-        if let Some((_, Cow::Owned(text))) = labels.pop() {
-            self.names.value = text;
+    ) -> Result<(), Fault<'b>> {
+        let (value, timestamp_ms) = (if value.is_nan() { NORMAL_NAN } else { value }, self.timestamp_ms);
+        let length = self.names.series.len();
+        self.names.series.extend([1, name as u8]);
+        bound.iter().for_each(|(_, bound)| self.names.series.extend(bound.to_le_bytes()));
+        let is_known = self.sink.recognize(&self.names.series);
+        self.names.series.truncate(length);
+        if is_known {
+            self.sink.point(value, timestamp_ms, extras);
+            return Ok(());
         }
-    }
-
-    fn sample(&mut self, name: Name, labels: &[LabelPair<'b>], value: f64, extras: Option<Box<Extras>>) {
+        self.read_labels()?;
+        if let Some((label, number)) = bound {
+            // The value is written into a reused buffer.
+            let mut text = std::mem::take(&mut self.names.value);
+            text.clear();
+            write_float(&mut text, number);
+            self.labels.push((Cow::Borrowed(label), Cow::Owned(text)));
+        }
         let name = match name {
             Name::Family => self.family.name,
             Name::Count => &self.names.count,
             Name::Sum => &self.names.sum,
             Name::Bucket => &self.names.bucket,
         };
-        let value = if value.is_nan() { NORMAL_NAN } else { value };
-        let (timestamp_ms, text) = (self.timestamp_ms, self.family.name);
         // Protobuf has no syntax that restricts names, so each name has to be checked.
-        (self.sink)(Item::Series(Series {
+        let (labels, has_quoted_names, text) = (self.labels.as_slice(), true, self.family.name);
+        self.sink.item(Item::Series(Series {
             name,
             labels,
             value,
             timestamp_ms,
             extras,
-            has_quoted_names: true,
+            has_quoted_names,
             text,
         }));
+        if let Some((_, Cow::Owned(text))) = self.labels.pop_if(|_| bound.is_some()) {
+            self.names.value = text;
+        }
+        Ok(())
+    }
+
+    fn read_labels(&mut self) -> Result<(), Fault<'b>> {
+        let Some(message) = self.unread.take() else { return Ok(()) };
+        self.labels.clear();
+        for field in Fields::of(message) {
+            if let (metric::LABEL, field) = field? {
+                self.labels.push(label(field.bytes()?)?);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -52,3 +52,35 @@ pub struct Series<'s, 'b> {
     /// the family.
     pub text: &'b str,
 }
+
+/// Receives the content of a page. A sink that knows series from an earlier page saves the parser most of its work.
+pub trait PageSink<'b> {
+    /// Takes metadata, or a sample whose series was parsed.
+    fn item(&mut self, item: Item<'_, 'b>);
+
+    /// Returns true if the sink knows any series.
+    fn knows_series(&self) -> bool {
+        false
+    }
+
+    /// Returns true if the sink knows these bytes from a page of the same format, and does not need the labels of their
+    /// series again. The sample then goes to [`point`](PageSink::point).
+    ///
+    /// In text, the bytes are a guess of [`Series::text`], and some lines have none. In protobuf they stand for the name
+    /// and the labels, and the parser asks before each sample.
+    fn recognize(&mut self, _series: &[u8]) -> bool {
+        false
+    }
+
+    /// Takes the sample of the series that was recognized last.
+    fn point(&mut self, _value: f64, _timestamp_ms: Option<i64>, _extras: Option<Box<Extras>>) {}
+}
+
+/// A sink that knows no series.
+pub(super) struct AllItems<S>(pub(super) S);
+
+impl<'b, S: FnMut(Item<'_, 'b>)> PageSink<'b> for AllItems<S> {
+    fn item(&mut self, item: Item<'_, 'b>) {
+        self.0(item);
+    }
+}

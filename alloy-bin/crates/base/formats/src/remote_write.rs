@@ -14,6 +14,7 @@ use super::protobuf::{
 use crate::proto::write_v1::{exemplar, label, metric_metadata, sample, time_series, write_request};
 use crate::protobuf::tag::{delimited, fixed64, varint};
 use crate::telemetry::{CUSTOM_BUCKETS_SCHEMA, Exemplar, Labels, LabelsRef, Metadata, Sample};
+use crate::wire::delimited_message;
 
 pub(super) const REQUEST_TIMESERIES: u8 = delimited(write_request::TIMESERIES);
 const SERIES_LABELS: u8 = delimited(time_series::LABELS);
@@ -196,6 +197,20 @@ impl RemoteWriteEncoder {
             out.extend_from_slice(&label.encoded);
         }
     }
+}
+
+/// Returns the length of the labels with which a series begins. Most of a series are labels, so this is faster than reading
+/// its fields.
+pub(super) fn labels_len(series: &[u8]) -> usize {
+    let mut rest = series;
+    while let [SERIES_LABELS, label @ ..] = rest {
+        let mut behind = label;
+        if delimited_message(&mut behind).is_err() {
+            break;
+        }
+        rest = behind;
+    }
+    series.len() - rest.len()
 }
 
 pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use twox_hash::XxHash64;
 
 use super::protobuf::{put_bytes, put_message};
+use super::remote_write::labels_len;
 use super::snappy::{compress, decompress};
 use super::split::{Part, items};
 use super::wire::{Fields, packed_varints, pair};
@@ -31,22 +32,14 @@ impl SeriesKey {
     }
 
     /// Makes the key of a series of version 1.0, whose labels are its first fields.
-    fn of(series: &[u8]) -> Option<Self> {
-        let (mut name, mut end) = (None, 0);
-        for field in Fields::whole(series) {
-            let field = field?;
-            if field.number != time_series::LABELS {
-                break;
-            }
-            end += field.whole.len();
-            if name.is_none()
-                && let (b"__name__", value) = pair(field.content()?)
-            {
-                name = Some(value);
-            }
+    fn of(series: &[u8]) -> Self {
+        let labels = &series[..labels_len(series)];
+        let mut pairs = Fields::of(labels).flatten().filter_map(|(_, label)| label.bytes().ok()).map(pair);
+        let name = pairs.find(|(name, _)| *name == b"__name__").map(|(_, value)| value);
+        SeriesKey {
+            metric: XxHash64::oneshot(0, name.unwrap_or_default()),
+            labels: XxHash64::oneshot(0, labels),
         }
-        let metric = XxHash64::oneshot(0, name.unwrap_or_default());
-        Some(SeriesKey { metric, labels: XxHash64::oneshot(0, &series[..end]) })
     }
 
     /// Makes the key of a series of version 2.0.
@@ -63,7 +56,7 @@ impl SeriesKey {
                 put_bytes(out, delimited(label::VALUE), value);
             });
         }
-        SeriesKey::of(&labels)
+        Some(SeriesKey::of(&labels))
     }
 }
 
@@ -99,11 +92,11 @@ impl SeriesList {
                     symbols_bytes = end;
                     continue;
                 }
-                write_request::TIMESERIES => SeriesKey::of(content)?,
+                write_request::TIMESERIES => SeriesKey::of(content),
                 write_v2::request::TIMESERIES => SeriesKey::with_symbols(content, &symbols)?,
                 _ => return None,
             };
-            series.push(Entry { key, items: items(field.number, content), bytes });
+            series.push(Entry { key, items: items(field.number, &content[labels_len(content)..]), bytes });
         }
         Some(SeriesList { plain, symbols_bytes, series })
     }

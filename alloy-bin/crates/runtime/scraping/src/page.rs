@@ -32,7 +32,7 @@ use super::shape::Shapes;
 use super::target_labels::TargetLabels;
 use alloy_formats::telemetry::{Metadata, SampleBatch};
 use alloy_formats::{
-    Format, Item, ParseError, ProtobufError, TextFormat, TextSink, parse_protobuf, parse_text,
+    Format, Item, ParseError, ProtobufError, TextFormat, parse_protobuf, parse_protobuf_into, parse_text,
     parse_text_into,
 };
 
@@ -153,8 +153,7 @@ impl Reading<'_> {
                 _ if page.is_empty() => Ok(()),
                 Format::Text(format) => parse_text_into(page, format, &mut reader).map_err(PageError::from),
                 Format::Protobuf => {
-                    parse_protobuf(page, self.policy.histograms, &mut |item| reader.item(item))
-                        .map_err(PageError::from)
+                    parse_protobuf_into(page, self.policy.histograms, &mut reader).map_err(PageError::from)
                 }
             };
             *counts = reader.counts;

@@ -1,7 +1,7 @@
 //! Reads the values of a page whose series are known. Most pages of a target differ from the one before only in
 //! their values, so there is no need to read the names and labels again.
 //!
-//! NOTE: this is released API. The agent itself recognizes series one by one, with a [`TextSink`](super::TextSink).
+//! NOTE: this is released API. The agent itself recognizes series one by one, with a [`PageSink`](crate::PageSink).
 
 use memchr::memchr;
 use twox_hash::xxhash3_128::Hasher;

@@ -14,7 +14,9 @@ use bytes::Bytes;
 use crate::proto::{write_v1, write_v2};
 use crate::protobuf::tag::delimited;
 use crate::protobuf::{put_bytes, put_message, put_varint};
-use crate::remote_write::{SERIES_EXEMPLARS, SERIES_HISTOGRAMS, histogram, put_exemplar, put_point};
+use crate::remote_write::{
+    SERIES_EXEMPLARS, SERIES_HISTOGRAMS, histogram, labels_len, put_exemplar, put_point,
+};
 use crate::telemetry::{Exemplar, NativeHistogram};
 use crate::wire::{Fields, delimited_message, pair, varint};
 use crate::{compress, decompress, is_remote_write_2};
@@ -149,8 +151,8 @@ struct NewSymbols {
 impl Writer<'_> {
     fn put_series(&mut self, out: &mut Vec<u8>, series: &[u8]) -> Option<()> {
         // The fields from `start` to `end` stay as they are.
-        let (mut start, mut end) = (0, 0);
-        for field in Fields::whole(series) {
+        let (mut start, mut end) = (0, labels_len(series));
+        for field in Fields::whole(&series[end..]) {
             let field = field?;
             let is_item = [write_v1::time_series::SAMPLES, self.layout.histograms].contains(&field.number);
             if is_item || field.number == self.layout.exemplars {

@@ -216,3 +216,35 @@ fn an_exemplar_is_passed_on_once() {
         assert_eq!(is_passed(exemplar), expected, "{exemplar:?}");
     }
 }
+
+#[test]
+fn series_in_protobuf_are_recognized_one_by_one() {
+    let seeds = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../fuzz/seeds/exposition_protobuf");
+    let mut families: Vec<_> =
+        std::fs::read_dir(seeds).unwrap().map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+    families.sort();
+    let (target, rules, mut series) =
+        (&TargetLabels::new([]), &SeriesRules::default(), KnownSeries::default());
+    let policy = Policy { histograms: alloy_formats::Histograms::Both, ..Policy::default() };
+    let reading =
+        Reading { target, format: Format::Protobuf, policy, rules, own: &[], lane: 0, time_ms: i64::MAX };
+    let samples = |batch: &SampleBatch| {
+        let values = batch.iter().filter(|one| one.value.to_bits() != STALE_NAN.to_bits());
+        let mut all: Vec<_> =
+            values.map(|one| format!("{} {} {:?}", one.labels, one.value, one.histogram())).collect();
+        all.sort();
+        all
+    };
+    let mut recognized = 0;
+    // Each page keeps the families of one file, and gets those of another.
+    for page in families.windows(2).map(<[_]>::concat) {
+        let Ok(expected) = reading.batch(&page) else { continue };
+        let found = series.read(&page, reading, &mut Counts::default()).unwrap();
+        recognized += found.samples - found.new.lines.len();
+        assert_eq!(
+            samples(&series.follow(Some(found), reading).into_batch(&[], reading)),
+            samples(&expected)
+        );
+    }
+    assert!(recognized > 3, "{recognized}");
+}

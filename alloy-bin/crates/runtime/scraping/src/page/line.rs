@@ -20,7 +20,7 @@ pub(super) fn hash(bytes: &[u8]) -> u64 {
 
 /// A hash of the text of a series, and two flags. A new series is taken for one of a million others
 /// with a chance of 2 in 10^13.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Line(u64);
 
 impl Line {

@@ -12,7 +12,7 @@ use crate::group::Group;
 use crate::policy::{NamePolicy, TimestampPolicy};
 use crate::shape::{Shapes, Twice};
 use alloy_formats::telemetry::{Extras, LabelsRef, MetricType, SampleBatch};
-use alloy_formats::{Format, Item, Series, Statement, TextSink};
+use alloy_formats::{Format, Item, PageSink, Series, Statement};
 
 /// The state of a pass over a page.
 pub(super) struct Reader<'a, 'b> {
@@ -30,12 +30,13 @@ pub(super) struct Reader<'a, 'b> {
     exemplars_before: &'a Exemplars,
     /// A hash of the format and of the type of the current family, which decides how `le` and `quantile` are read.
     context: u64,
+    /// The line that the parser has asked for last.
+    asked: Line,
     /// The line that was recognized last.
     current: Position,
     shapes: Shapes<'a, 'b>,
-    /// Room for the labels of one series, and for the text of one in protobuf.
+    /// Room for the labels of one series.
     labels: SampleBatch,
-    text: Vec<u8>,
 }
 
 impl<'a, 'b> Reader<'a, 'b> {
@@ -57,10 +58,10 @@ impl<'a, 'b> Reader<'a, 'b> {
             exemplars: Exemplars::default(),
             exemplars_before,
             context: context(reading.format, MetricType::Unknown),
+            asked: Line::default(),
             current: (0, 0),
             shapes: Shapes::new(reading.target, reading.policy.labels),
             labels: SampleBatch::default(),
-            text: Vec::new(),
         }
     }
 
@@ -80,22 +81,6 @@ impl<'a, 'b> Reader<'a, 'b> {
             return None;
         }
         Some(time_ms)
-    }
-
-    fn line_of(&mut self, series: &Series<'_, 'b>) -> Line {
-        if self.reading.format != Format::Protobuf {
-            return Line::new(series.text.as_bytes(), self.context);
-        }
-        self.text.clear();
-        self.text.extend_from_slice(series.name.as_bytes());
-        for (name, value) in series.labels {
-            // No text contains this byte.
-            self.text.push(0xff);
-            self.text.extend_from_slice(name.as_bytes());
-            self.text.push(0xff);
-            self.text.extend_from_slice(value.as_bytes());
-        }
-        Line::new(&self.text, self.context)
     }
 
     fn new_sample(&mut self, mut series: Series<'_, 'b>, line: Line) -> Result<(), PageError> {
@@ -177,11 +162,14 @@ impl<'a, 'b> Reader<'a, 'b> {
     }
 }
 
-impl<'b> TextSink<'b> for Reader<'_, 'b> {
+impl<'b> PageSink<'b> for Reader<'_, 'b> {
     fn item(&mut self, item: Item<'_, 'b>) {
         match item {
             Item::Series(series) => {
-                let line = self.line_of(&series);
+                let line = match self.reading.format {
+                    Format::Text(_) => Line::new(series.text.as_bytes(), self.context),
+                    Format::Protobuf => self.asked,
+                };
                 if let Some(position) = self.known.find(line) {
                     self.current = position;
                     self.point(series.value, series.timestamp_ms, series.extras);
@@ -205,7 +193,8 @@ impl<'b> TextSink<'b> for Reader<'_, 'b> {
     }
 
     fn recognize(&mut self, text: &[u8]) -> bool {
-        self.known.find(Line::new(text, self.context)).map(|position| self.current = position).is_some()
+        self.asked = Line::new(text, self.context);
+        self.known.find(self.asked).map(|position| self.current = position).is_some()
     }
 
     fn point(&mut self, value: f64, timestamp_ms: Option<i64>, extras: Option<Box<Extras>>) {
