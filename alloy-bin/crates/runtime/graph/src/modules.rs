@@ -72,11 +72,27 @@ impl Foreach {
     /// Returns the elements with the names of their modules. A name stays the same as long as its
     /// element does. Elements with the same name are numbered.
     pub(super) fn items(&self) -> Vec<(String, Value)> {
+        // Names are shown everywhere, so they must not contain a password.
+        self.items_named(|text| alloy_config::hide_passwords(text) == text)
+    }
+
+    /// Renames the storage folders in `folder` that an earlier version has named after an element with a password.
+    pub(super) fn rename_folders(&self, folder: &Path) -> std::io::Result<()> {
+        for ((former, _), (name, _)) in self.items_named(|_| true).into_iter().zip(self.items()) {
+            if former != name && folder.join(&former).exists() && !folder.join(&name).exists() {
+                std::fs::rename(folder.join(former), folder.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the elements with their names. `may_show` tells whether a text may be part of a name.
+    fn items_named(&self, may_show: fn(&str) -> bool) -> Vec<(String, Value)> {
         let Value::Array(elements) = &self.collection else { return Vec::new() };
         let mut items: Vec<(String, Value)> = Vec::new();
         let mut counts = std::collections::HashMap::<String, usize>::new();
         for element in elements.iter() {
-            let name = self.name(element);
+            let name = self.name(element, may_show);
             let count = counts.entry(name.clone()).or_default();
             *count += 1;
             items.push((format!("foreach_{name}_{count}"), element.clone()));
@@ -84,7 +100,7 @@ impl Foreach {
         items
     }
 
-    fn name(&self, element: &Value) -> String {
+    fn name(&self, element: &Value, may_show: fn(&str) -> bool) -> String {
         /// The maximum length of a name: a longer one cannot be the name of a folder.
         const NAME_BYTES_MAX: usize = 64;
         let named = match element {
@@ -93,8 +109,7 @@ impl Foreach {
         };
         let hashed = |text: &str| format!("{:016x}", twox_hash::XxHash64::oneshot(0, text.as_bytes()));
         match named {
-            // Names are shown everywhere, so they must not contain a password.
-            Value::String(text) if !self.hash_string_id && alloy_config::hide_passwords(text) == **text => {
+            Value::String(text) if !self.hash_string_id && may_show(text) => {
                 let safe: String =
                     text.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
                 if safe.len() > NAME_BYTES_MAX { hashed(text) } else { safe }
@@ -174,6 +189,26 @@ impl Decode for ImportString {
                 body.error_at("content", format!("expected string, got {}", other.type_name()));
                 ImportString(String::new())
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_with_a_password_in_its_name_is_renamed_with_its_content() {
+        let collection = Value::array(["plain", "http://a:secret@b/"].map(Value::from));
+        let (variable, id) = ("url".to_owned(), String::new());
+        let foreach = Foreach { collection, variable, id, hash_string_id: false, enable_metrics: false };
+        let folder = tempfile::tempdir().unwrap();
+        for former in ["foreach_plain_1", "foreach_http___a_secret_b__1"] {
+            std::fs::create_dir_all(folder.path().join(former).join("wal")).unwrap();
+        }
+        foreach.rename_folders(folder.path()).unwrap();
+        for (name, _) in foreach.items() {
+            assert!(!name.contains("secret") && folder.path().join(&name).join("wal").exists(), "{name}");
         }
     }
 }

@@ -206,6 +206,11 @@ impl Expansion<'_> {
             }
         };
         let Some(template) = block.blocks().find(|block| is_template(block)) else { return };
+        if let Some(maker) = &self.maker
+            && let Err(error) = decoded.rename_folders(&maker.host.storage.join(frame.id(&block.id())))
+        {
+            tracing::warn!(block = block.id(), %error, "cannot rename a storage folder; its data is not sent");
+        }
         let mut items = decoded.items();
         if self.maker.is_none() && items.is_empty() {
             // The elements may be unknown, but the template must still be checked.
