@@ -33,7 +33,7 @@ paths:
     get:
       summary: Creates a support bundle, a ZIP archive without secrets. Only one request at a time is possible.
       parameters:
-        - { name: duration, in: query, description: The number of seconds for which metrics and log are collected., schema: { type: integer, minimum: 1, maximum: 300, default: 30 } }
+        - { name: duration, in: query, description: The number of seconds for which metrics and the agent's log are collected., schema: { type: integer, minimum: 1, maximum: 300, default: 30 } }
       responses:
         "200":
           description: The archive.

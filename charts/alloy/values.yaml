@@ -74,7 +74,7 @@ alloy:
   # then an emptyDir.
   storagePath: /var/lib/alloy
   storage:
-    # -- The space for all write-ahead logs together, as a size or a share of the volume. If not set: 80% of a claim or
+    # -- The space for all WALs together, as a size or a share of the volume. If not set: 80% of a claim or
     # of an emptyDir's limit, otherwise 4GiB.
     maxSize: ""
     # -- DaemonSet: the node's folder for `alloy.storagePath`, which the agent's user must be able to write. If not set:
@@ -133,7 +133,7 @@ alloy:
   lifecycle: {}
   # -- The container's liveness probe. It needs none, because the agent restarts failed components itself.
   livenessProbe: {}
-  # -- The longest start, in periods of 5 s. Reading a long log takes time. 0: no startup probe.
+  # -- The longest start, in periods of 5 s. Reading a long WAL takes time. 0: no startup probe.
   startupFailureThreshold: 120
 
 image:

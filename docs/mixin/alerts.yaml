@@ -56,26 +56,26 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
-          description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the log has room. The page /logs shows how much is used.
+          description: The endpoint is down, refuses data, or is too slow. Nothing is lost while the WAL has room. The page /logs shows how much is used.
       - alert: AlloyLogNearlyFull
         expr: alloy_wal_disk_bytes / alloy_wal_limit_bytes > 0.8 and alloy_wal_lag_bytes / alloy_wal_limit_bytes > 0.5
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: The log of {{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.
+          summary: The WAL of {{ $labels.component_id }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.
           description: At the limit, log files are not read and new samples are lost.
       - alert: AlloyDataDropped
         expr: increase(alloy_wal_dropped_records_total[10m]) > 0 or increase(alloy_wal_damaged_records_total[10m]) > 0 or increase(alloy_scrape_refused_samples_total[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} has lost data."
-          description: Data waited for longer than max_keepalive_time, was damaged on disk, or did not fit into the log.
+          description: Data waited for longer than max_keepalive_time, was damaged on disk, or did not fit into the WAL.
       - alert: AlloyDataRefused
         expr: increase(alloy_wal_refused_items_total[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.component_id }} on {{ $labels.instance }} takes no new data."
-          description: Its log is full or cannot be written. Clients that do not repeat their requests lose data, and so do scrapes. Log files wait.
+          description: Its WAL is full or cannot be written. Clients that do not repeat their requests lose data, and so do scrapes. Log files wait.
       - alert: AlloySyslogDropped
         expr: increase(alloy_loki_source_syslog_udp_dropped_total[10m]) > 0
         labels: { severity: warning }
@@ -94,13 +94,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: An endpoint of {{ $labels.component_id }} on {{ $labels.instance }} refuses every request ({{ $labels.reason }}).
-          description: The credentials or the URL are wrong. /-/healthy has the endpoint's error message. Nothing is lost while the log has room.
+          description: The credentials or the URL are wrong. /-/healthy has the endpoint's error message. Nothing is lost while the WAL has room.
       - alert: AlloyLogWithoutEndpoint
         expr: alloy_wal_unowned_logs > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} logs on {{ $labels.instance }} have no endpoint, so their data is not sent."
+          summary: "{{ $value }} WALs on {{ $labels.instance }} have no endpoint, so their data is not sent."
           description: Their endpoints were removed or renamed. The page /logs lists them, and the agent's log says how to deliver or remove the data.
       - alert: AlloyBacklogLeftBehind
         expr: max by (job, component_id) (alloy_wal_gone_members_records) > 0
@@ -114,7 +114,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The log of {{ $labels.component_id }} on {{ $labels.instance }} cannot be written, and new data is refused.
+          summary: The WAL of {{ $labels.component_id }} on {{ $labels.instance }} cannot be written, and new data is refused.
           description: The volume is full, read-only or defective. /-/healthy has the reason. Accepted data is still delivered.
       - alert: AlloyStorageFails
         expr: increase(alloy_wal_storage_failures_total[10m]) > 0

@@ -19,7 +19,7 @@ tests:
               description: >-
                 The network is split, or agents of two clusters have the same job. Until this is repaired, several agents may scrape the same
                 target. `alloy cluster status` shows which members an agent sees.
-  - name: a full log is told of when it is full of what is not delivered
+  - name: a full WAL is told of when it is full of what is not delivered
     interval: 1m
     input_series:
       - { series: 'alloy_wal_disk_bytes{instance="a", component_id="full"}', values: "90x10" }
@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, component_id: full }
             exp_annotations:
-              summary: The log of full on a is 90% full.
+              summary: The WAL of full on a is 90% full.
               description: At the limit, log files are not read and new samples are lost.
   - name: a refused configuration
     interval: 1m
