@@ -69,7 +69,7 @@ alloy:
   discoveryScope: auto
   # -- No effect: all features are available at every level.
   stabilityLevel: generally-available
-  # -- The folder for write-ahead logs and positions. A volume of `alloy.mounts.extra` at this path takes precedence,
+  # -- The folder for write-ahead logs (WALs) and positions. A volume of `alloy.mounts.extra` at this path takes precedence,
   # then the first claim without a mount, then a folder of the node, then a volume above this path or at /tmp/alloy,
   # then an emptyDir.
   storagePath: /var/lib/alloy
