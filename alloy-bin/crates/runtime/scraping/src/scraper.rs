@@ -263,7 +263,7 @@ impl Scraper {
         let before = Before { done_ms, ..before };
         let (keep, slots) = (self.shard.keeper(), self.slots.clone());
         let failures = plan.fallback.map(|_| Failures::new(key, self.shard.keeper(), spec.name.clone()));
-        let (interval, own_series) = (way.settings.interval, way.settings.own_series().count());
+        let (interval, own_series) = (way.settings.interval, way.settings.own_series().len());
         let taken = move |slot_ms: i64,
                           Outcome { error, duration, samples }: Outcome,
                           refusal: Option<ConsumeError>| {
