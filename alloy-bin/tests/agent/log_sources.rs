@@ -32,7 +32,7 @@ const POINTS: [Point; 11] = [
     ("writer ends", the_last_lines_of_a_writer_arrive),
     ("restart", a_restart_loses_and_repeats_nothing),
     ("reboot", a_reboot_loses_nothing),
-    ("full log", a_full_log_loses_nothing),
+    ("full WAL", a_full_log_loses_nothing),
     ("equal lines", equal_lines_stay_distinct),
     ("Loki's limits", nothing_is_beyond_lokis_limits),
     ("parts", parts_are_joined_as_bytes),

@@ -97,11 +97,11 @@ pub(super) const SOURCES: [Source; 7] = [
         keeps_lines: false,
         cannot: &[(
             "reboot",
-            "Syslog has no acknowledgements: a crash loses the messages that were not in the log yet.",
+            "Syslog has no acknowledgements: a crash loses the messages that were not in the WAL yet.",
         )],
         limits: &[
             ("restart", SENDER_REPEATS),
-            ("full log", "Over TCP. Datagrams are lost when the kernel's buffer is full."),
+            ("full WAL", "Over TCP. Datagrams are lost when the kernel's buffer is full."),
         ],
     },
     Source {
@@ -121,7 +121,7 @@ pub(super) const SOURCES: [Source; 7] = [
 ];
 
 const ONE_REQUEST: &str =
-    "The answer says that all lines are in the log, so only lines of one request are joined.";
+    "The answer says that all lines are in the WAL, so only lines of one request are joined.";
 
 /// A program that writes a log.
 pub(super) trait Writer: Send {

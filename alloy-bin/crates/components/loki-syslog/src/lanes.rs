@@ -23,7 +23,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(3);
 const NO_ROOM_AT_STOP: Reason = Reason::lost(
     "no_room_at_stop",
     "the receivers had no room for syslog messages while the component stopped",
-    "Give the log of the endpoint more room, or restart the agent after the endpoint is back.",
+    "Give the WAL of the endpoint more room, or restart the agent after the endpoint is back.",
 );
 
 /// A line with its labels and its timestamp.
@@ -131,7 +131,7 @@ impl Lanes {
         let is_taken = matches!(tokio::time::timeout(patience, into_reserve).await, Ok(Ok(())));
         if !is_taken {
             self.has_given_up.store(true, Relaxed);
-            discard(&NO_ROOM_AT_STOP, batch.len() as u64, format_args!("the reserve of a log is full, too"));
+            discard(&NO_ROOM_AT_STOP, batch.len() as u64, format_args!("the reserve of a WAL is full, too"));
         }
         is_taken
     }

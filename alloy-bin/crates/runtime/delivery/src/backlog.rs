@@ -47,7 +47,7 @@ impl Backlog {
         }
         let per_second = (log.lag_bytes - bytes_then) as f64 / now.duration_since(since).as_secs_f64();
         let left_s = log.limit_bytes.saturating_sub(log.lag_bytes) as f64 / per_second;
-        Some((GROWS, format!("{behind}; at this rate the log is full in {}", roughly(left_s as u64))))
+        Some((GROWS, format!("{behind}; at this rate the WAL is full in {}", roughly(left_s as u64))))
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
         };
         assert_eq!(check(0, 900, 0), None, "old records at the start are no backlog yet");
         assert_eq!(check(15, 15, 1500), None);
-        let text = "30 s behind, with 3000 bytes; at this rate the log is full in 10 min";
+        let text = "30 s behind, with 3000 bytes; at this rate the WAL is full in 10 min";
         assert_eq!(check(30, 30, 3000), Some((GROWS, text.to_owned())));
         assert_eq!(check(95, 25, 2000).unwrap().0, STAYS);
         assert_eq!(check(100, 3, 100), None);

@@ -382,7 +382,7 @@ impl Delivery {
                 reason = obstacle.lasting(),
                 why,
                 failures,
-                "endpoint does not take data; it stays in the log and is tried again"
+                "endpoint does not take data; it stays in the WAL and is tried again"
             );
         }
         if obstacle == Obstacle::TooManyRequests && self.exceeds_burst(batch, failures) {

@@ -395,7 +395,7 @@ impl EndpointLog {
         match result {
             Ok(items) => items,
             Err(error) => {
-                tracing::error!(endpoint = self.keeper.endpoint(), %error, position, "cannot read the log; trying again");
+                tracing::error!(endpoint = self.keeper.endpoint(), %error, position, "cannot read the WAL; trying again");
                 tokio::time::sleep(FAILED_WAIT).await;
                 Vec::new()
             }

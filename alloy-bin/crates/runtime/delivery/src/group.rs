@@ -24,8 +24,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(5);
 
 const FOLDER_GONE: Fault = Fault::error(
-    "Log removed",
-    "the folder of a log is gone, so a restart would lose its data",
+    "WAL removed",
+    "the folder of a WAL is gone, so a restart would lose its data",
     "Start the agent again, and keep other programs away from --storage.path.",
 );
 

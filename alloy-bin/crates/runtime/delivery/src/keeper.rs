@@ -171,10 +171,10 @@ impl Keeper {
                     problem = false,
                     endpoint = &*self.endpoint,
                     error,
-                    "the log cannot be written; new data is refused until it can"
+                    "the WAL cannot be written; new data is refused until it can"
                 );
             }
-            (true, None) => tracing::info!(endpoint = &*self.endpoint, "the log can be written again"),
+            (true, None) => tracing::info!(endpoint = &*self.endpoint, "the WAL can be written again"),
             _ => {}
         }
         self.trouble.send_if_modified(|trouble| {

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use alloy_system::{Account, Reason};
 
-const NO_ROOM: &str = "the log refuses data";
+const NO_ROOM: &str = "the WAL refuses data";
 pub(super) const LOG_FULL: Reason = Reason::refused(
     "log_full",
     NO_ROOM,
-    "Repair the endpoint, or give the log more space. The senders keep the data, and offer it again.",
+    "Repair the endpoint, or give the WAL more space. The senders keep the data, and offer it again.",
 );
 pub(super) const LOG_FULL_LOST: Reason = Reason::lost(
     "log_full",
     NO_ROOM,
-    "Repair the endpoint, or give the log more space. Scrapes and data for an optional endpoint are not offered again.",
+    "Repair the endpoint, or give the WAL more space. Scrapes and data for an optional endpoint are not offered again.",
 );
 pub(super) const TOO_OLD: Reason = Reason::lost(
     "too_old",
@@ -23,12 +23,12 @@ pub(super) const TOO_OLD: Reason = Reason::lost(
 );
 pub(super) const DAMAGED: Reason = Reason::lost(
     "damaged",
-    "records of the log are gone",
-    "Check the disk, and run `alloy tools wal verify` on the log.",
+    "records of the WAL are gone",
+    "Check the disk, and run `alloy tools wal verify` on the WAL.",
 );
 pub(super) const OVERSIZED: Reason = Reason::lost(
     "larger_than_segment",
-    "dropped what is larger than half a segment of the log",
+    "dropped what is larger than half a segment of the WAL",
     "Raise `segment_bytes` in the block `wal`, or send smaller items.",
 );
 /// The new owner of a shared file reads these lines again, or another member has adopted the records.

@@ -431,9 +431,9 @@ impl Outbox {
     /// The problems that an operator has to look at; `None` if there are none.
     fn trouble(&self) -> Option<String> {
         let disk = self.endpoint_log.disk_trouble().borrow().clone();
-        let disk = disk.map(|error| format!("the log cannot be written, new data is refused: {error}"));
+        let disk = disk.map(|error| format!("the WAL cannot be written, new data is refused: {error}"));
         let endpoint = self.sender.standing().trouble();
-        let endpoint = endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the log"));
+        let endpoint = endpoint.map(|trouble| format!("{trouble}; what is not delivered waits in the WAL"));
         let troubles: Vec<String> = disk.into_iter().chain(endpoint).collect();
         (!troubles.is_empty()).then(|| format!("{}: {}", self.name(), troubles.join("; ")))
     }
@@ -444,7 +444,7 @@ impl Outbox {
         let fate = if self.endpoint_log.is_optional() { "dropped" } else { "refused" };
         let refusal = refusal.map(|(_, reason)| format!("new data is {fate}: {reason}"));
         let outage = self.sender.standing().delay();
-        let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the log"));
+        let outage = outage.map(|delay| format!("{delay}; what is not delivered waits in the WAL"));
         let delays: Vec<String> =
             refusal.into_iter().chain(outage).chain(self.logs.order.describe_gone()).collect();
         (!delays.is_empty()).then(|| format!("{}: {}", self.name(), delays.join("; ")))

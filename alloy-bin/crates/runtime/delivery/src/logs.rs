@@ -91,7 +91,7 @@ impl Logs {
     pub(super) fn lack_of_room(&self) -> Option<String> {
         let state = self.has_adopted().then(|| self.state())?;
         (state.disk_bytes > state.limit_bytes)
-            .then(|| format!("the log and those of members that have left take {} bytes", state.disk_bytes))
+            .then(|| format!("the WAL and those of members that have left take {} bytes", state.disk_bytes))
     }
 
     /// Sends all logs without waiting for requests to fill up, until they are delivered or `patience` is over.
@@ -149,7 +149,7 @@ impl Logs {
         let directory = log.options.directory.clone();
         tracing::debug!(endpoint = log.name(), log = %directory.display(), "an adopted log is finished");
         if let Err(error) = blocking(move || remove(&directory)).await {
-            tracing::warn!(endpoint = log.name(), %error, "cannot remove a delivered log; the next start tries again");
+            tracing::warn!(endpoint = log.name(), %error, "cannot remove a delivered WAL; the next start tries again");
         }
     }
 
@@ -188,13 +188,13 @@ impl Logs {
 
     fn check_room(&self, parcel: &Parcel, is_new: bool) -> anyhow::Result<()> {
         if let Some(trouble) = self.own.endpoint_log.disk_trouble().borrow().as_ref() {
-            anyhow::bail!("its log cannot be written: {trouble}");
+            anyhow::bail!("its WAL cannot be written: {trouble}");
         }
         ensure!(!is_new || self.adopted().len() < ADOPTED_MAX, "it has adopted {ADOPTED_MAX} logs already");
         let LogState { disk_bytes, limit_bytes, .. } = self.state();
         let needed = parcel.bytes() + if is_new { self.own.options.log.segment_bytes } else { 0 };
         // A tenth stays for the member's own data.
-        ensure!(disk_bytes + needed <= limit_bytes / 10 * 9, "its log has no room");
+        ensure!(disk_bytes + needed <= limit_bytes / 10 * 9, "its WAL has no room");
         Ok(())
     }
 

@@ -17,8 +17,8 @@ use alloy_formats::telemetry::{Collect, Page, write_metrics};
 use alloy_system::{Fault, set_fault};
 
 const UNOWNED: Fault = Fault::warning(
-    "Log without an endpoint",
-    "a log has no endpoint: what waits in it is not sent",
+    "WAL without an endpoint",
+    "a WAL has no endpoint: what waits in it is not sent",
     "Configure the endpoint again, or remove the folder.",
 );
 
@@ -63,7 +63,7 @@ impl Unowned {
 impl fmt::Display for Unowned {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (records, path) = (self.waiting.records, self.path.display());
-        write!(formatter, "{records} records wait in a log that no endpoint has: ")?;
+        write!(formatter, "{records} records wait in a WAL that no endpoint has: ")?;
         if open_logs::is_sibling_open(&self.path) {
             let name = self.name();
             write!(formatter, "set name = {name:?} in the endpoint that is to get them, or remove {path}")

@@ -167,7 +167,7 @@ fn report(state: &State) -> Report {
     }
     for (id, reason) in state.components.delayed() {
         let advice =
-            "Check the endpoint and the network. Data in the log is sent when the endpoint takes it again.";
+            "Check the endpoint and the network. Data in the WAL is sent when the endpoint takes it again.";
         let problem = Problem::new(Error, "Delivery delayed", format!("{id}: {reason}"), advice);
         problems.push(problem.on("/logs".to_owned()));
     }

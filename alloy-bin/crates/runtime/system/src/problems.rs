@@ -88,7 +88,7 @@ pub fn set_fault(fault: &Fault, error: Option<impl Display>) {
 /// Lists a warning or an error of the agent's log for five minutes. So a fault that is only logged is still seen.
 pub fn list_log_line(severity: Severity, message: &str, fields: &str) {
     let (account, now_s) = (Account::current(), now_s());
-    let title = if severity == Severity::Error { "Error in the log" } else { "Warning in the log" };
+    let title = if severity == Severity::Error { "Logged error" } else { "Logged warning" };
     let event = Event { severity, title, remedy: LOGGED_REMEDY, seen: Seen::default() };
     if let Some(seen) = account.lock_problems().event(&shortened(&message), event, now_s) {
         seen.note(&shortened(&fields), now_s);

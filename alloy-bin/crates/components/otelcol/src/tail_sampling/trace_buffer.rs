@@ -207,7 +207,7 @@ impl TraceBuffer {
         let waiting = self.state().waiting.clone().filter(|(since, _)| since.elapsed() >= WAITING_PATIENCE);
         match (self.journal.trouble(), waiting) {
             (Some(error), _) => {
-                self.health.unhealthy(format!("the log cannot be written, new data is refused: {error}"));
+                self.health.unhealthy(format!("the WAL cannot be written, new data is refused: {error}"));
             }
             (None, Some((_, refusal))) => {
                 let reason = refusal.map_or("one has not answered".to_owned(), |error| error.to_string());

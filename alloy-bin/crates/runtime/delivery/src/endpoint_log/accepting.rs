@@ -19,9 +19,9 @@ const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
 /// The part of a log's limit that is its reserve, which has at least one segment. Of 4 GiB these are 64 MiB.
 const RESERVE_PART: u64 = 64;
 /// The error text of a log that has failed.
-const FAILED: &str = "the folder of the log is gone; the agent must be started again";
+const FAILED: &str = "the folder of the WAL is gone; the agent must be started again";
 /// The error text of a log that is closed.
-const CLOSED: &str = "the log is closed";
+const CLOSED: &str = "the WAL is closed";
 
 impl EndpointLog {
     /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one

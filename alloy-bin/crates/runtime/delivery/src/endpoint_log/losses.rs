@@ -58,7 +58,7 @@ impl EndpointLog {
 
     /// Reports records that the age limit has dropped. Their items are counted by [`EndpointLog::caught_up`].
     pub(crate) fn report_dropped(&self, records: u64) {
-        self.ledger.discard(&TOO_OLD, 0, format_args!("the log has dropped {records} records"));
+        self.ledger.discard(&TOO_OLD, 0, format_args!("the WAL has dropped {records} records"));
     }
 
     /// Counts the items of records that are gone. The reader has reached the end that the log had with `stored` items,

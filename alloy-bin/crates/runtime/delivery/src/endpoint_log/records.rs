@@ -69,7 +69,7 @@ impl EndpointLog {
         if let Some(needed) = needed
             && let Err(error) = self.wal.acknowledge(bases.consumer, 0..needed)
         {
-            tracing::error!(endpoint = self.keeper.endpoint(), %error, needed, "cannot free the log");
+            tracing::error!(endpoint = self.keeper.endpoint(), %error, needed, "cannot free the WAL");
         }
     }
 

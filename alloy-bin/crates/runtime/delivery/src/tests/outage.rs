@@ -145,7 +145,7 @@ async fn a_log_that_refuses_says_so_once_and_not_for_each_batch() {
     let refused = count(&outbox.figures().refused_items);
     assert!((50..90).contains(&refused), "{refused}");
     let said = String::from_utf8(said.0.lock().unwrap().clone()).unwrap();
-    let lines: Vec<&str> = said.lines().filter(|line| line.contains("the log refuses data")).collect();
+    let lines: Vec<&str> = said.lines().filter(|line| line.contains("the WAL refuses data")).collect();
     assert_eq!(lines.len(), 1, "{said}");
     assert!(
         lines[0].contains("WARN") && lines[0].contains("the log is full") && lines[0].contains("test"),

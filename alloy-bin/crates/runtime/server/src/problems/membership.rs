@@ -118,7 +118,7 @@ fn describe(kind: KeyFaultKind) -> (Severity, &'static str, &'static str) {
         KeyFaultKind::OwnerCannotStore => (
             Warning,
             "Targets whose owner cannot store",
-            "This member collects them instead. Check the owner's disk and logs.",
+            "This member collects them instead. Check the owner's disk and its log.",
         ),
         _ => (
             Error,

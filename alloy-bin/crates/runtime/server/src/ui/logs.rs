@@ -51,7 +51,7 @@ pub(super) async fn page(Extract(state): Extract<Arc<State>>) -> Response {
                 dt { "Undelivered" } dd { (of(&records, labels)) " records, " (bytes(*lag)) }
                 dt { "Oldest undelivered" } dd { (duration(of(&seconds, labels) as u64)) }
                 dt { "On disk" } dd { (bytes(used)) " of " (bytes(most)) @if most > 0.0 { " (" (format!("{:.1}", used * 100.0 / most)) " %)" } }
-                dt { "Refused (no room in the log)" } dd { (count(of(&refused, labels), "samples or lines")) }
+                dt { "Refused (no room in the WAL)" } dd { (count(of(&refused, labels), "samples or lines")) }
                 dt { "Rejected by the endpoint" } dd {
                     @let reasons = reasons(&rejected, labels);
                     @if reasons.is_empty() { "nothing" }

@@ -63,7 +63,7 @@ pub(super) fn balance(account: &Account) -> Markup {
             h2 { "Items on this member" }
             dl #balance {
                 dt { "Taken in" } dd { (received) }
-                @if added > 0 { dt { "Added" } dd { (added) span .faint { " (split, converted, copied, or found in a log)" } } }
+                @if added > 0 { dt { "Added" } dd { (added) span .faint { " (split, converted, copied, or found in a WAL)" } } }
                 @if added < 0 { dt { "Removed" } dd { (-added) span .faint { " (joined, converted, or not passed on yet)" } } }
                 dt { "Passed on" } dd { (sent) }
                 dt { "Delivered" } dd { (delivered) }
