@@ -135,7 +135,7 @@ impl Component for Scrape {
 
     fn target(&self, key: u64) -> Option<SharedTarget> {
         let before = self.before.lock().expect("no code panics while holding it");
-        before.as_ref()?.made.find(|made| made.as_ref().is_ok_and(|(spec, _)| spec.key == key))
+        before.as_ref()?.made.find(|made| made.as_ref().is_ok_and(|(spec, ..)| spec.key == key))
     }
 
     fn update(&self, arguments: Arguments) -> anyhow::Result<()> {

@@ -160,7 +160,7 @@ async fn take(push: &Arc<Push<FaroApi>>, request: Request) -> Result<(), Refusal
         }
         content(push, &payload, memory)
     };
-    push.take(body, decode, |content, _| hand_on(push, content)).await
+    Box::pin(push.take(body, decode, |content, _| hand_on(push, content))).await
 }
 
 /// Takes a token of the rate limit.
