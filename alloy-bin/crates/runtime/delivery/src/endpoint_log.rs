@@ -435,6 +435,20 @@ async fn finished(note: &mut Option<tokio::task::JoinHandle<()>>) {
     }
 }
 
+/// Opens the folder of a log. After a reload, another thread may still be closing the log of the component's predecessor.
+fn lock_folder(directory: &Path) -> alloy_wal::Result<FileStorage> {
+    let deadline = Instant::now() + Duration::from_secs(2);
+    loop {
+        // The agent's umask decides who may read the files, as for everything that the agent stores.
+        match FileStorage::open_with(directory, Access::Umask) {
+            Err(alloy_wal::Error::Locked { .. }) if Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            result => return result,
+        }
+    }
+}
+
 fn open_log(
     directory: &Path,
     name: &str,
@@ -451,8 +465,7 @@ fn open_log(
         cache_bytes: CACHE_BYTES,
         ..alloy_wal::Options::default()
     };
-    // The agent's umask decides who may read the files, as for everything that the agent stores.
-    let files = FileStorage::open_with(directory, Access::Umask)?;
+    let files = lock_folder(directory)?;
     let storage: Arc<dyn Storage> = match segments {
         Segments::Plain => Arc::new(files),
         Segments::Mapped => Arc::new(MappedStorage::new(files).map_err(|error| {
