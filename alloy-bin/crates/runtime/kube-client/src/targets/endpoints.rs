@@ -58,7 +58,7 @@ impl Sources {
                 }
             }
         }
-        other_ports(&group, seen, &mut targets);
+        other_ports(self, &group, seen, &mut targets);
         targets
     }
 
@@ -88,7 +88,7 @@ impl Sources {
                 }
             }
         }
-        other_ports(&group, seen, &mut targets);
+        other_ports(self, &group, seen, &mut targets);
         targets
     }
 
@@ -126,11 +126,12 @@ impl Sources {
 
 /// Adds targets for container ports that are not endpoints, because a service does not have to list
 /// the port with the metrics.
-fn other_ports(group: &Labels, seen: Seen, targets: &mut Vec<Target>) {
+fn other_ports(sources: &Sources, group: &Labels, seen: Seen, targets: &mut Vec<Target>) {
     for (pod, known) in seen.values().filter(|(pod, _)| !pod.status.pod_ip.is_empty()) {
         for (container, is_init) in containers(pod) {
             for port in container.ports.iter().filter(|port| !known.contains(&port.container_port)) {
                 let mut labels = group.and(&pod_labels(pod));
+                sources.attach_zone(&mut labels, &pod.spec.node_name);
                 set_container(&mut labels, container, is_init);
                 set_port(&mut labels, port, &port.protocol);
                 targets.push(labels.at(join_host_port(&pod.status.pod_ip, port.container_port)));

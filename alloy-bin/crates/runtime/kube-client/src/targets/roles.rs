@@ -111,12 +111,17 @@ impl Sources {
         }
     }
 
-    /// Adds the labels with the node's zone and metadata, if they are wanted.
-    pub(super) fn attach_node(&self, labels: &mut Labels, name: &str) {
+    /// Adds the label with the node's zone, if it is wanted.
+    pub(super) fn attach_zone(&self, labels: &mut Labels, name: &str) {
         if let Some(node) = self.zones.get("", name) {
             labels
                 .set_plain(TARGET_ZONE_LABEL.to_owned(), zone(&node.metadata).unwrap_or_default().to_owned());
         }
+    }
+
+    /// Adds the labels with the node's zone and metadata, if they are wanted.
+    pub(super) fn attach_node(&self, labels: &mut Labels, name: &str) {
+        self.attach_zone(labels, name);
         if let Some(node) =
             Some(name).filter(|_| self.wanted.attach.node).and_then(|name| self.nodes.get("", name))
         {
