@@ -263,8 +263,14 @@ mod tests {
                 [["1s", "2s"], ["1", "2"], ["true", "false"], ["lan", "wan"], [":1", ":2"], ["1GiB", "2GiB"]];
             let pairs = pairs.map(|values| values.map(|value| format!("--{name}={value}")));
             let is_valid = |flag: &String| check(["alloy", "run", "x", flag]).is_ok();
-            // These are lists that grow: the first one also in Alloy, the others as in release 0.1.0.
-            if !matches!(name, "cluster.advertise-interfaces" | "cluster.join-addresses" | "config.leave-out")
+            // These are lists that grow: the first one also in Alloy, the next two as in release 0.1.0.
+            if ![
+                "cluster.advertise-interfaces",
+                "cluster.join-addresses",
+                "config.leave-out",
+                "cluster.zone-labels",
+            ]
+            .contains(&name)
             {
                 let pair = pairs.iter().find(|pair| pair.iter().all(is_valid));
                 let [first, last] = pair.unwrap_or_else(|| panic!("no values for --{name}"));
