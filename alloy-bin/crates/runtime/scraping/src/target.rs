@@ -263,8 +263,8 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
-    /// The memory for the samples of the page that was just read.
-    memory: Option<Reservation>,
+    /// The memory for the samples of the page that was just read. The box keeps a waiting target small.
+    memory: Option<Box<Reservation>>,
 }
 
 impl TargetScraper {
@@ -401,7 +401,7 @@ impl TargetScraper {
             Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.len()))
         };
         let (read, memory) = fetched.with_page(self.spec.labels.bytes(), read).await?;
-        self.memory = Some(memory);
+        self.memory = Some(Box::new(memory));
         read
     }
 
