@@ -260,7 +260,7 @@ fn a_support_bundle_has_what_is_needed_and_no_secret() {
         ("alloy-runtime-flags.txt", "storage.path=/"),
         ("alloy-environment.txt", "HTTP_PROXY=http://me:(secret)@127.0.0.1:1"),
         ("alloy-logs.txt", "the agent is running"),
-        ("alloy-logs.txt", "http://me:*******@127.0.0.1:1/"),
+        ("alloy-logs.txt", "a user and password in a URL"),
         ("components/library.store.one/prometheus.remote_write.inner.json", "(secret)"),
         ("components/prometheus.remote_write.plain.json", "http://127.0.0.1:1/write"),
         ("sources/0-main.alloy", "library.store \"one\" {\n\tpassword = \"...\"\n}"),

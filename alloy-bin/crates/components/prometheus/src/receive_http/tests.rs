@@ -148,7 +148,7 @@ async fn what_is_wrong_or_too_large_is_said_and_nothing_of_it_is_taken() {
         (&[][..], b"no snappy".to_vec(), 400, "the body is no block of snappy"),
         (&[], compress(b"no protobuf"), 400, "is no protobuf of remote write"),
         (&[], large, 413, "the request has more than 67108864 bytes"),
-        (&[("content-length", "99999999")], Vec::new(), 413, "the request has more than 67108864 bytes"),
+        (&[], vec![0; (64 << 20) + 1], 413, "the request has more than 67108864 bytes"),
         (&[("content-encoding", "gzip")], first(&["a"]), 415, "\"gzip\" is not supported; use snappy"),
         (&[("content-type", "application/json")], first(&["a"]), 415, "\"application/json\" is not accepted"),
         (&REMOTE_WRITE_2_HEADERS, second(&["a"]), 415, "application/x-protobuf with prometheus.WriteRequest"),

@@ -68,7 +68,7 @@ async fn a_head_that_is_too_long_is_refused() {
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     let answer = whole(open(address, &head(128 << 10).as_bytes()[..100 << 10]).await).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
-    let many = format!("GET / HTTP/1.1\r\nhost: a\r\n{}\r\n", "x: a\r\n".repeat(200));
+    let many = format!("GET / HTTP/1.1\r\nhost: a\r\n{}\r\n", "x: a\r\n".repeat(alloy_http::HEADERS_MAX));
     let answer = whole(open(address, many.as_bytes()).await).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
 }
