@@ -27,8 +27,8 @@ const SETTLING_MIN: Duration = Duration::from_secs(30);
 /// that small ones would fill.
 const URGENT: f64 = 1.25;
 const PRECEDENCE: Duration = Duration::from_secs(6);
-/// For this many intervals after a change of the members, keys already move above the lower limit. That leaves room for
-/// noise afterwards.
+/// The number of intervals after a change of the members in which a load above the lower limit already moves keys. This
+/// leaves room for noise afterwards.
 const FINE_TUNING_INTERVALS: u32 = 19;
 const LOWER_LIMIT: f64 = 1.04;
 /// At other times, a member has to be overloaded for this many intervals, by more than this many standard errors.

@@ -2,7 +2,7 @@
 //! on the owner and the successor, and a failure is handled as for any other key.
 //!
 //! Each member decides on its own pins only, and sends all of them whenever they change. They end with its active life.
-//! Of two pins of one key, the one with the higher term counts, and the other member removes its own.
+//! The pin with the higher term counts if a key has two, and the other member removes its own.
 //!
 //! Pins change the rank as a view does: the claims keep a key on one member while the members disagree. A lost message is
 //! repeated with a claim, in answer to one, and when a summary (`key_sets.rs`) shows that a member has other pins.

@@ -24,7 +24,7 @@ pub fn without_password(text: &str) -> String {
 
 /// Does the same, and copies only a text that has a password.
 ///
-/// It also finds a token in the place of the user, an address without a scheme, and a URL in the query of another one.
+/// The function also finds a token in the place of the user, an address without a scheme, and a URL in the query of another one.
 pub fn hide_passwords(text: &str) -> Cow<'_, str> {
     let mut text = Cow::Borrowed(text);
     for signs in [PLAIN, ENCODED] {

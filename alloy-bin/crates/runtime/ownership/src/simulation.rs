@@ -174,7 +174,7 @@ impl Ownership {
     /// Computes the loads of the members from the costs of the keys, which their owners are asked for.
     ///
     /// # Errors
-    /// The same as for [`Ownership::simulate`].
+    /// Returns the errors of [`Ownership::simulate`].
     pub async fn simulate_loads(&self, plan: &Plan) -> Result<Vec<SimulatedLoad>, PlanError> {
         let now = self.membership().view();
         let after = after(&now, plan)?;

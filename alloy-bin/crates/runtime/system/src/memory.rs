@@ -150,7 +150,7 @@ impl Budget {
 enum Place {
     /// The current thread of the runtime.
     Worker,
-    /// The same while another one stays free, and else a thread that the runtime has given up.
+    /// The current thread if another worker stays free, and otherwise a thread that the runtime has given up.
     SpareWorker,
     /// A thread that the runtime has given up.
     Heavy,

@@ -125,7 +125,7 @@ pub(super) struct Rule {
 pub(super) enum Secret {
     /// The first group that is not empty, or the whole match.
     First,
-    /// The same, if a word begins there.
+    /// The secret is that of `First`, but counts only if a word begins there.
     Word,
     Group(usize),
     /// The second group, if it looks like a secret with the name in the first one.

@@ -2,7 +2,7 @@
 
 /// The lowest entropy of a key or token, in bits per character. Words and numbers have less.
 const ENTROPY_MIN: f64 = 3.3;
-/// The same for a password, which a person may have chosen.
+/// The lowest entropy of a password. The limit is lower, because a person may have chosen the password.
 const PASSWORD_ENTROPY_MIN: f64 = 2.5;
 /// The ends of names whose values only refer to a secret or describe it.
 const PUBLIC_ENDS: [&str; 18] = [

@@ -56,7 +56,7 @@ pub struct LineQueue<P> {
 struct Stream<P> {
     labels: Labels,
     entries: Vec<LogEntry>,
-    /// For each entry, its number among all lines and the position before it.
+    /// The start of each entry: its number among all lines, and the position before it.
     starts: Vec<(u64, Option<P>)>,
     has_new_lines: bool,
     /// The time until which the first line waits for those that continue it.

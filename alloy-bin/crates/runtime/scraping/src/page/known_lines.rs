@@ -26,7 +26,7 @@ pub(crate) enum State {
     Missing,
     /// The page has it.
     Found,
-    /// Its series has ended on an earlier page.
+    /// The series of the line has ended on an earlier page.
     Ended,
 }
 
