@@ -89,8 +89,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
 /// such a head uses this memory.
 pub(super) const HEAD_BYTES_MAX: usize = 1 << 20;
 
-/// The most headers of a request or a response. hyper allocates 64 bytes for each of them while it reads a head.
-pub const HEADERS_MAX: usize = 1000;
+/// The most headers of a request or a response. hyper allocates 64 bytes for each of them while it reads a head:
+/// with 1,000 headers, that takes 2 % of the CPU time of scraping.
+pub const HEADERS_MAX: usize = 256;
 
 /// Returns the settings for a client's connection with HTTP/1. The pool in `transport.rs` has the same ones.
 pub fn http1_client() -> hyper::client::conn::http1::Builder {

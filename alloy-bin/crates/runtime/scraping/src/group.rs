@@ -2,23 +2,28 @@
 //! series on later pages, and their text in compressed form: 12 to 20 bytes for each series. Targets that run the same
 //! program have the same lines, and share them.
 
+use std::io::{BufRead, BufReader, Read};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use super::page::{Line, Reading};
+use super::page::{LabelsOf, Line, Reading};
 use alloy_formats::SharedValues;
 use alloy_formats::telemetry::{ReadSeries, SeriesId};
+
+/// The part of a group's text whose labels are in memory at once while its fingerprints are computed. Tests have short pages.
+const PART_BYTES: u64 = if cfg!(test) { 100 } else { 128 << 10 };
+const OWN_TEXT: &str = "this process has compressed the text";
 
 /// Series of one target. Their places are those of the page's series, followed by those that the agent writes itself.
 pub(super) struct Group {
     pub(super) id: SeriesId,
     pub(super) lines: Arc<Lines>,
-    /// The number of series that the agent writes itself, such as `up`.
-    pub(super) own: usize,
+    /// The names of the series that the agent writes itself, such as `up`.
+    own: &'static [&'static str],
     /// The places of the series that have ended. A series that comes back joins a new group.
     pub(super) ended: Vec<u32>,
     /// True if the lines are no longer recognized, so that the series join a new group with the next page.
     pub(super) is_retired: bool,
-    pub(super) read: ReadSeries,
+    labels_of: LabelsOf,
     /// The fingerprint of each series. They are kept only while the target's series change.
     pub(super) fingerprints: OnceLock<Box<[u64]>>,
 }
@@ -37,32 +42,44 @@ pub(super) struct Lines {
 impl Group {
     /// Creates a group. `own` are the names of the agent's own series in it.
     pub(super) fn new(lines: Arc<Lines>, own: &'static [&'static str], reading: Reading<'_>) -> Self {
-        let (text, labels_of) = (lines.clone(), reading.labels_of(own));
         Group {
             id: SeriesId::new(),
             lines,
-            own: own.len(),
+            own,
             ended: Vec::new(),
             is_retired: false,
-            read: Arc::new(move || labels_of(&text.text())),
+            labels_of: reading.labels_of(),
             fingerprints: OnceLock::new(),
         }
     }
 
     /// Returns the number of places.
     pub(super) fn len(&self) -> usize {
-        self.lines.series + self.own
+        self.lines.series + self.own.len()
     }
 
     /// Returns true if the agent's own series are in this group, and go on.
     pub(super) fn has_own(&self) -> bool {
-        self.own > 0 && !self.ended.contains(&(self.lines.series as u32))
+        !self.own.is_empty() && !self.ended.contains(&(self.lines.series as u32))
+    }
+
+    /// Returns the function that makes the labels of all places.
+    pub(super) fn read(&self) -> ReadSeries {
+        let (lines, labels_of, own) = (self.lines.clone(), self.labels_of.clone(), self.own);
+        Arc::new(move || labels_of(&lines.text(), own))
     }
 
     /// Returns the fingerprint of each series.
     pub(super) fn fingerprints(&self) -> &[u64] {
-        self.fingerprints
-            .get_or_init(|| (self.read)().iter().map(|sample| sample.labels.fingerprint()).collect())
+        self.fingerprints.get_or_init(|| {
+            let mut all = Vec::with_capacity(self.len());
+            let mut add = |text: &[u8], own: &[&str]| {
+                all.extend((self.labels_of)(text, own).iter().map(|sample| sample.labels.fingerprint()));
+            };
+            self.lines.for_each_part(|text| add(text, &[]));
+            add(b"", self.own);
+            all.into()
+        })
     }
 
     /// Appends a line for each series of the page that goes on.
@@ -98,7 +115,20 @@ impl Lines {
     }
 
     fn text(&self) -> Vec<u8> {
-        zstd::bulk::decompress(&self.text, self.text_bytes).expect("this process has compressed the text")
+        zstd::bulk::decompress(&self.text, self.text_bytes).expect(OWN_TEXT)
+    }
+
+    /// Decompresses the text in parts of whole lines.
+    fn for_each_part(&self, mut visit: impl FnMut(&[u8])) {
+        let mut text = BufReader::new(zstd::Decoder::with_buffer(&*self.text).expect(OWN_TEXT));
+        let mut part = Vec::new();
+        while text.by_ref().take(PART_BYTES).read_to_end(&mut part).expect(OWN_TEXT) > 0 {
+            if !part.ends_with(b"\n") {
+                text.read_until(b'\n', &mut part).expect(OWN_TEXT);
+            }
+            visit(&part);
+            part.clear();
+        }
     }
 }
 

@@ -83,7 +83,8 @@ fn at_once(
         return None;
     }
     if page.len() < length {
-        page.resize(length, 0);
+        // New memory has zeros already, and the last page need not be copied.
+        *page = vec![0; length];
     }
     let page = &mut page[..length];
     let unpacked = inflater.deflate_decompress(deflated, page).ok()?;

@@ -152,7 +152,7 @@ impl KnownSeries {
         let (mut all, mut used) = (Vec::with_capacity(known.len() + 1), Vec::with_capacity(known.len()));
         for (number, (group, found)) in self.groups.iter_mut().zip(known).enumerate() {
             let (series, FoundSamples { states, points, extras }) = (group.lines.series, found);
-            let mut samples = KnownSamples::new(group.id, points, group.read.clone());
+            let mut samples = KnownSamples::new(group.id, points, group.read());
             (samples.ended, samples.extras) = (group.ended.clone(), extras);
             let own_places = if own != Some(number) && group.has_own() { series..group.len() } else { 0..0 };
             for place in (0..series).filter(|place| states[*place] == State::Missing).chain(own_places) {
@@ -205,7 +205,7 @@ impl KnownSeries {
             group.fingerprints.get_or_init(|| new.fingerprints.into());
         }
         new.points.resize(group.len(), (0, 0.0));
-        let mut samples = KnownSamples::new(group.id, new.points, group.read.clone());
+        let mut samples = KnownSamples::new(group.id, new.points, group.read());
         samples.extras = new.extras;
         self.groups.reserve_exact(1);
         self.groups.push(group);

@@ -124,6 +124,9 @@ pub(super) struct Reading<'a> {
     pub(super) time_ms: i64,
 }
 
+/// Makes series of the text of a group. They end with the agent's own series of the given names.
+pub(super) type LabelsOf = Arc<dyn Fn(&[u8], &[&str]) -> SampleBatch + Send + Sync>;
+
 /// The content of a page that was accepted.
 pub(super) struct Found {
     /// The samples of each group.
@@ -148,6 +151,10 @@ impl Reading<'_> {
         // There are at most two passes: the second one reads all lines of a repeated series as new ones.
         loop {
             let mut reader = Reader::new(self, groups, &excluded, exemplars);
+            if groups.is_empty() {
+                // All lines are new. A text that grows step by step would be in memory twice.
+                reader.new.text.reserve(page.len());
+            }
             let parsed = match self.format {
                 // As in Prometheus, an empty answer is an empty page in every format.
                 _ if page.is_empty() => Ok(()),
@@ -189,11 +196,11 @@ impl Reading<'_> {
         all
     }
 
-    /// Returns a function that makes the series of a group from its text. They end with the agent's own series of these names.
-    pub(super) fn labels_of(&self, own: &'static [&'static str]) -> impl Fn(&[u8]) -> SampleBatch + use<> {
+    /// Returns the function that gives the lines of a group the labels that they have with these parameters.
+    pub(super) fn labels_of(&self) -> LabelsOf {
         let (target, policy, rules, lane) =
             (self.target.clone(), self.policy.labels, self.rules.clone(), self.lane);
-        move |text| {
+        Arc::new(move |text, own| {
             let (mut batch, mut shapes) = (SampleBatch::new(lane), Shapes::new(&target, policy));
             let parsed = parse_text(text, TextFormat::Prometheus, &mut |item| {
                 let Item::Series(series) = item else { return };
@@ -213,7 +220,7 @@ impl Reading<'_> {
             }
             own.iter().for_each(|name| target.push_own(&mut batch, name, 0, 0.0));
             batch
-        }
+        })
     }
 
     /// Returns the fingerprints of the agent's own series of these names.
