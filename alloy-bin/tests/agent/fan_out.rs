@@ -351,6 +351,21 @@ async fn tail_sampling_repeats_nothing_and_says_that_its_traces_wait() {
     world.end().await;
 }
 
+#[tokio::test]
+async fn spans_that_are_not_sampled_count_as_filtered() {
+    let policy = "decision_wait = \"10ms\"; policy {; name = \"slow\"; type = \"latency\"; latency {; threshold_ms = 1000; }; }";
+    let between = ("otelcol.processor.tail_sampling", SPANS, SPANS, policy);
+    let world = World::start(Some(between), sink_for(SPANS), "").await;
+    assert!(world.source.send(SPANS, 0).await);
+    eventually("the trace is decided", async || {
+        (world.count("between", "alloy_component_discarded_items_total") > 0).then_some(())
+    })
+    .await;
+    let balance = world.balance("between");
+    assert_eq!((balance.filtered, balance.added), (balance.received, 0));
+    world.end().await;
+}
+
 #[test]
 fn the_table_has_every_component_with_a_wal_block() {
     let folder = tempfile::tempdir().unwrap();

@@ -17,6 +17,7 @@ use crate::positions::Saved;
 use crate::{ConsumeError, Context, Fanout, Health, finished};
 use alloy_formats::telemetry::{LogBatch, Page, write_metrics};
 use alloy_ownership::{Keeper, Sharing};
+use alloy_system::{Reason, discard};
 
 /// The interval at which changed positions are saved. After a crash, at most the lines of this time are read again, with
 /// the same timestamps.
@@ -26,6 +27,12 @@ const EVENTS: usize = 1024;
 /// The time that the last batch of a reader may wait for a receiver without room. The batch is not lost: the next owner
 /// reads it again, or this agent after its next start.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
+
+const NO_TIMESTAMP: Reason = Reason::unused(
+    "no_timestamp",
+    "a line without a timestamp in the log of a container was left out",
+    "Usually it is a message of the kubelet or the engine. The agent logs its text at the level debug.",
+);
 
 /// The readers of one component. `P` is the position up to which a source was read.
 pub struct Readers<P> {
@@ -147,9 +154,9 @@ impl<P: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static> Reade
         self.saved.iter()
     }
 
-    /// Returns the sources that cannot be read at the moment.
-    pub fn unreadable(&self) -> Vec<u64> {
-        self.troubles.keys().copied().collect()
+    /// Returns the sources that cannot be read at the moment, with their errors.
+    pub fn unreadable(&self) -> Vec<(u64, String)> {
+        self.troubles.clone().into_iter().collect()
     }
 
     /// Tells the keeper when the receivers refuse lines, so that other members can take over the sources. The keeper
@@ -312,6 +319,14 @@ impl<P: Send> Reader<P> {
             keeper.count_bytes(self.key, entries.map(|entry| entry.line.len() as u64).sum());
         }
         true
+    }
+
+    /// Counts lines of this source that have no timestamp.
+    pub fn leave_out(&self, lines: u64, source: &str) {
+        if lines > 0 {
+            self.figures.unreadable.fetch_add(lines, Relaxed);
+            discard(&NO_TIMESTAMP, lines, source);
+        }
     }
 
     /// Reports that the receivers have accepted everything before this position.

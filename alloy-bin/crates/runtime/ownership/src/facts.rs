@@ -108,6 +108,17 @@ impl Keeper {
         self.put_note(key, Note::Fact(Box::new(fact)));
     }
 
+    /// Records the errors of all keys that fail. The errors of the other keys are over.
+    pub(super) fn replace_errors(&self, errors: Vec<(u64, String)>) {
+        for note in self.core.notes.lock().expect("no code panics while holding it").values_mut() {
+            if let Note::Fact(fact) = note {
+                *note = Note::Time { last_ms: fact.last_ms };
+            }
+        }
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        errors.into_iter().for_each(|(key, error)| self.note(key, now_ms, Some(error)));
+    }
+
     fn put_note(&self, key: u64, note: Note) {
         self.core.notes.lock().expect("no code panics while holding it").insert(key, note);
     }

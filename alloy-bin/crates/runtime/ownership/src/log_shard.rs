@@ -208,9 +208,11 @@ impl LogShard {
         Some(BegunPeriod { id, earlier_labels: self.shard.core.lock().intents.earlier_labels(key) })
     }
 
-    /// Reports the logs that cannot be read here. Call it once a second. Other members are asked to read those that
-    /// keep failing. Returns the logs that others read for this member: test them as after a [`Turn::Try`].
-    pub fn report_unreadable(&mut self, keys: Vec<u64>) -> Vec<u64> {
+    /// Reports the logs that cannot be read here, with their errors. Call it once a second. Other members are asked to read
+    /// those that keep failing. Returns the logs that others read for this member: test them as after a [`Turn::Try`].
+    pub fn report_unreadable(&mut self, errors: Vec<(u64, String)>) -> Vec<u64> {
+        let keys: Vec<u64> = errors.iter().map(|(key, _)| *key).collect();
+        self.shard.keeper().replace_errors(errors);
         if self.clustered.is_none() {
             return Vec::new();
         }

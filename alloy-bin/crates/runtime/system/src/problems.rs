@@ -158,6 +158,19 @@ impl Condition {
         lock(&self.0).is_some()
     }
 
+    /// Returns the detail of the fault while it is raised.
+    pub fn detail(&self) -> Option<String> {
+        let (account, number) = lock(&self.0).clone()?;
+        let problems = account.lock_problems();
+        Some(
+            problems
+                .conditions
+                .get(&Key::Condition(number))
+                .map(|(_, seen)| seen.detail.clone())
+                .unwrap_or_default(),
+        )
+    }
+
     /// Raises the fault if there is an error, and clears it otherwise.
     pub fn set(&self, fault: &Fault, error: Option<impl Display>) {
         match error {

@@ -138,8 +138,8 @@ async fn drive(
             () = tokio::time::sleep_until(save_at) => {
                 driver.start_save();
                 driver.tell_health();
+                let lent = turns.report_unreadable(driver.pool.unreadable().collect());
                 if driver.is_in_cluster {
-                    let lent = turns.report_unreadable(driver.pool.unreadable().collect());
                     driver.try_files(lent);
                 }
                 save_at = Instant::now() + SAVE_EVERY;

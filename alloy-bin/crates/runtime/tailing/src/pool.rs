@@ -456,9 +456,9 @@ impl Pool {
         }
     }
 
-    /// Returns the files whose last read has failed.
-    pub(crate) fn unreadable(&self) -> impl Iterator<Item = u64> {
-        self.files.iter().filter(|(_, file)| file.error.is_raised()).map(|(key, _)| *key)
+    /// Returns the files whose last read has failed, with the errors.
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = (u64, String)> {
+        self.files.iter().filter_map(|(key, file)| Some((*key, file.error.detail()?)))
     }
 }
 

@@ -30,6 +30,8 @@ pub(super) fn push(shape: &Shape, id: &str, entry: &Entry, queue: &mut LineQueue
         && let Some(labels) = labels(shape, id, entry)
     {
         queue.push(&labels, timestamp_ns, line);
+    } else {
+        queue.leave_out();
     }
     if let Some(cursor) = entry.cursor() {
         queue.mark(cursor.into());

@@ -15,7 +15,7 @@ use super::metrics::collect;
 use super::{Settings, records};
 use crate::otlp::Output;
 use crate::ottl::Complaints;
-use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Removal};
+use alloy_component::{Attempt, ConsumeError, Consumer, Context, Health, Reason, Removal, discard};
 use alloy_delivery::{Journal, Staged};
 use alloy_formats::telemetry::{OtlpBatch, Page, Signal};
 use alloy_ottl::{ErrorMode, Fault, Report};
@@ -61,8 +61,22 @@ struct State {
     output: Output,
     blocks: bool,
     drops_pending: bool,
+    /// The spans of traces that were not sampled, as far as the account has them.
+    counted_spans: u64,
     /// Set while sampled traces are passed on: the beginning of that, and the last refusal.
     waiting: Option<(Instant, Option<ConsumeError>)>,
+}
+
+impl State {
+    /// Adds the spans that were left out since the last call to the component's account.
+    fn count_left_out_spans(&mut self) {
+        let figures = self.sampler.figures();
+        let all = figures.left_out_spans + figures.late_spans[1];
+        let new = all - std::mem::replace(&mut self.counted_spans, all);
+        if new > 0 {
+            discard(&Reason::filtered("not_sampled"), new, "");
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -100,6 +114,7 @@ impl TraceBuffer {
                 output,
                 blocks,
                 drops_pending,
+                counted_spans: 0,
                 waiting: None,
             }),
             journal,
@@ -204,6 +219,7 @@ impl TraceBuffer {
         let marks = self.state().sampler.take_marks();
         self.mark(&marks);
         self.journal.release();
+        self.state().count_left_out_spans();
         let waiting = self.state().waiting.clone().filter(|(since, _)| since.elapsed() >= WAITING_PATIENCE);
         match (self.journal.trouble(), waiting) {
             (Some(error), _) => {

@@ -15,12 +15,19 @@ use alloy_formats::telemetry::{SampleBatch, metrics};
 use alloy_formats::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
 use alloy_server::{Intake, Push, PushApi, PushConfig, Refusal, RequestLimits, push_route};
 use alloy_system::memory::Reservation;
+use alloy_system::{Reason, discard};
 
 /// The maximum size of a body, before and after decompression. Prometheus sends requests of less
 /// than 1 MiB unless `max_samples_per_send` is raised.
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// The forms in which the samples of a request are in memory: decoded, relabeled, and encoded.
 const COPIES: usize = 3;
+
+const INVALID_EXEMPLAR: Reason = Reason::lost(
+    "invalid_exemplar",
+    "received exemplars were dropped, because their labels are invalid or have more than 128 characters",
+    "Correct the labels in the program that has the exemplars. Their samples are not affected.",
+);
 
 metrics! {
     /// The API of Prometheus remote write.
@@ -67,7 +74,10 @@ async fn take(push: Arc<Push<RemoteWriteApi>>, request: Request) -> Result<Respo
         api.bytes.fetch_add(bytes as u64, Relaxed);
         let batches = written.batches.iter().map(|batch| (batch.lane(), batch.len(), batch)).collect();
         push.forward(&push.settings().next, batches, &api.samples).await?;
-        api.lost_exemplars.fetch_add(written.lost_exemplars, Relaxed);
+        if written.lost_exemplars > 0 {
+            api.lost_exemplars.fetch_add(written.lost_exemplars, Relaxed);
+            discard(&INVALID_EXEMPLAR, 0, format_args!("{} in one request", written.lost_exemplars));
+        }
         Ok(answer(&written, version))
     };
     push.take(body, |body, memory| read(push, &body, version, memory), forward).await

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::EqualTimes;
 use crate::Fanout;
 use alloy_formats::telemetry::{Labels, LogBatch, LogEntry, LogStream};
-use alloy_system::UniqueTimes;
+use alloy_system::{Reason, UniqueTimes, discard};
 
 /// The number of new lines, and their bytes, that fill a batch.
 const BATCH_LINES: usize = 2000;
@@ -45,6 +45,8 @@ pub struct LineQueue<P> {
     /// The lines, and their bytes, since the last batch.
     new_lines: usize,
     new_bytes: usize,
+    /// The lines that were left out since the last batch.
+    left_out: u64,
     /// The position after all lines.
     end: Option<P>,
     earlier: Vec<(Labels, LogEntry)>,
@@ -74,6 +76,7 @@ impl<P: Clone> LineQueue<P> {
             pushed: 0,
             new_lines: 0,
             new_bytes: 0,
+            left_out: 0,
             end: None,
             earlier: Vec::new(),
             equal_times: EqualTimes::default(),
@@ -98,6 +101,11 @@ impl<P: Clone> LineQueue<P> {
         stream.entries.push(entry);
         stream.starts.push((self.pushed, self.end.clone()));
         stream.has_new_lines = true;
+    }
+
+    /// Counts a line that is empty, or that the rules of the source drop.
+    pub fn leave_out(&mut self) {
+        self.left_out += 1;
     }
 
     /// Passes a line that was delivered before, so that the lines after it get the same timestamps as without a restart.
@@ -147,6 +155,9 @@ impl<P: Clone> LineQueue<P> {
 
     /// Removes the lines to deliver next. Returns `None` if there are none.
     pub fn take(&mut self, fanout: &Fanout<LogBatch>, release: Release) -> Option<LogBatch> {
+        if self.left_out > 0 {
+            discard(&Reason::filtered("configuration"), std::mem::take(&mut self.left_out), "");
+        }
         if self.is_empty() {
             return None;
         }

@@ -3,10 +3,21 @@
 use super::line::{Line, hash};
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::Exemplar;
+use alloy_system::{Reason, discard};
+
+const TOO_LONG: Reason = Reason::lost(
+    "invalid_exemplar",
+    "a scraped exemplar was dropped, because its labels have more than 128 characters",
+    "Shorten the labels in the program that has the exemplar. Its sample is not affected.",
+);
 
 /// The exemplars on a page, by the lines of their series.
 #[derive(Default)]
-pub(crate) struct Exemplars(ByHash<Shown>);
+pub(crate) struct Exemplars {
+    shown: ByHash<Shown>,
+    /// True if an exemplar of the page was too long. Only the first one is reported.
+    has_long_one: bool,
+}
 
 #[derive(Clone, Copy)]
 struct Shown {
@@ -17,17 +28,21 @@ struct Shown {
 impl Exemplars {
     /// Notes the exemplars of a line. Removes those that are too long, that the page `before` had, or that are older than these.
     pub(super) fn keep_new(&mut self, line: Line, exemplars: &mut Vec<Exemplar>, before: &Exemplars) {
-        exemplars.retain(is_short);
+        for long in exemplars.extract_if(.., |exemplar| !is_short(exemplar)) {
+            if !std::mem::replace(&mut self.has_long_one, true) {
+                discard(&TOO_LONG, 0, long.labels.as_ref());
+            }
+        }
         if exemplars.is_empty() {
             return;
         }
-        let before = before.0.get(&line.id()).copied();
+        let before = before.shown.get(&line.id()).copied();
         let last_ms = before.and_then(|before| before.newest_ms);
         let shown = Shown {
             hash: exemplars.iter().fold(0, add_to_hash),
             newest_ms: exemplars.iter().filter_map(|exemplar| exemplar.timestamp_ms).max().max(last_ms),
         };
-        self.0.insert(line.id(), shown);
+        self.shown.insert(line.id(), shown);
         // A native histogram shows several exemplars, of which only some are replaced.
         let is_single = exemplars.len() == 1;
         let has_changed = before.is_none_or(|before| before.hash != shown.hash);

@@ -21,7 +21,7 @@ pub(super) trait Turns: Send + Sync {
     fn progress(&self, key: u64, position: Position, sequence: u64);
     fn stopped(&self, key: u64, state: Option<Bytes>);
     fn stopped_for_good(&self, key: u64, state: Option<Bytes>);
-    fn report_unreadable(&mut self, keys: Vec<u64>) -> Vec<u64>;
+    fn report_unreadable(&mut self, errors: Vec<(u64, String)>) -> Vec<u64>;
     fn can(&self, key: u64) -> bool;
     fn close(self) -> impl Future<Output = ()> + Send;
 }
@@ -60,8 +60,8 @@ impl Turns for LogShard {
         self.shard().stopped_for_good(key, state);
     }
 
-    fn report_unreadable(&mut self, keys: Vec<u64>) -> Vec<u64> {
-        LogShard::report_unreadable(self, keys)
+    fn report_unreadable(&mut self, errors: Vec<(u64, String)>) -> Vec<u64> {
+        LogShard::report_unreadable(self, errors)
     }
 
     fn can(&self, key: u64) -> bool {

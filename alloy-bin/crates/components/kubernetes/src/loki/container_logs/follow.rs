@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -294,7 +293,7 @@ impl Follower {
             match split(&line) {
                 None => {
                     // This is a message of the kubelet, for example that it can't read the log.
-                    self.reader.figures.unreadable.fetch_add(1, Relaxed);
+                    self.reader.leave_out(1, &self.container.title());
                     tracing::debug!(component_id = %self.reader.component, container = self.container.title(), line = %String::from_utf8_lossy(&line), "a line without a time");
                 }
                 Some((time_ns, text)) if !skip.skips(time_ns) => {

@@ -69,7 +69,7 @@ impl Turns for Table {
         false
     }
 
-    fn report_unreadable(&mut self, _keys: Vec<u64>) -> Vec<u64> {
+    fn report_unreadable(&mut self, _errors: Vec<(u64, String)>) -> Vec<u64> {
         Vec::new()
     }
 
