@@ -23,7 +23,8 @@ from lib.received import SINK, Received
 
 HOST, IMAGE = f"unix://{FOLDER}/docker.sock", "writer:1"
 # The containers that write, each with its number of lines, the lines between two pauses of 20 ms, and the zeros at the end of each line.
-WRITERS = {"plain": ("2000", "10", ""), "terminal": ("2000", "10", ""), "long": ("60", "2", "40000"), "rotated": ("5000", "10", "")}
+# A run of "rotated" fills less than one file: when Docker is slow, it leaves out a file that is rotated twice while it follows the log.
+WRITERS = {"plain": ("2000", "10", ""), "terminal": ("2000", "10", ""), "long": ("60", "2", "40000"), "rotated": ("40", "1", "")}
 LINE = re.compile(r"(\w+) (\d+) (\d+)( 0+)?")
 # Each run of a container has a number, and so has each of its lines.
 WRITER = """\
@@ -97,7 +98,7 @@ def check_lines(engine: Program) -> None:
     common = ["run", "--detach", "--restart=always", "--label=com.example.read=yes"]
     docker(*common, "--name=web", "--publish=127.0.0.1::9100", "--stop-signal=KILL", IMAGE, "/bin/busybox", "httpd", "-f", "-p", "9100", "-h", "/www")
     # Podman keeps one file of a log.
-    flags = {"terminal": ["--tty"], "rotated": [] if OPTIONS.podman else ["--log-opt=max-size=50k", "--log-opt=max-file=100"]}
+    flags = {"terminal": ["--tty"], "rotated": [] if OPTIONS.podman else ["--log-opt=max-size=4k", "--log-opt=max-file=100"]}
     for name, words in WRITERS.items():
         docker(*common, f"--name={name}", *flags.get(name, []), IMAGE, "/bin/sh", "/writer.sh", name, *words)
     start(ONE)

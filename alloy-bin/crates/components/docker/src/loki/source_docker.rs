@@ -28,6 +28,7 @@ mod follow;
 mod lines;
 mod pieces;
 mod position;
+mod repeats;
 mod resume;
 mod stream;
 

@@ -1,8 +1,8 @@
 //! Follows the log of one container. Reading continues at the same line after restarts of the
 //! container, the engine or the agent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::Response;
@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::containers::Streams;
 use super::lines::{Line, Lines};
 use super::position::{Position, Saved};
+use super::repeats::Repeats;
 use super::stream::Stream;
 use alloy_component::log_source::{LineQueue, Release};
 use alloy_component::now_ns;
@@ -29,6 +30,9 @@ const TURN: Duration = Duration::from_secs(1);
 /// The pause before the engine is asked again: it doubles from the first to the last of these
 /// values. Alloy asks every 5 seconds.
 const PAUSE: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_secs(5);
+/// The wait for the receivers after which a rotated log is requested again. An answer that is not read continues with the
+/// newest file, and leaves out those between.
+const STALL: Duration = Duration::from_secs(1);
 
 /// The state of following one container.
 pub(super) struct Follower {
@@ -60,6 +64,8 @@ pub(super) struct Follower {
 struct Inspected {
     state: State,
     config: Config,
+    #[serde(default)]
+    host_config: HostConfig,
 }
 
 #[derive(Deserialize, PartialEq)]
@@ -75,6 +81,28 @@ struct State {
 struct Config {
     #[serde(default)]
     tty: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct HostConfig {
+    log_config: LogConfig,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct LogConfig {
+    r#type: String,
+    config: Option<BTreeMap<String, String>>,
+}
+
+impl Inspected {
+    /// Returns true if the engine keeps several files of the log. The driver `local` does so by default.
+    fn has_rotated_files(&self) -> bool {
+        let log = &self.host_config.log_config;
+        let files = log.config.as_ref().and_then(|options| options.get("max-file"));
+        files.map_or(log.r#type == "local", |files| files != "1")
+    }
 }
 
 /// The reason why reading has ended.
@@ -145,7 +173,7 @@ impl Follower {
         let Some(container) = self.reader.unless_stopped(self.inspect()).await else {
             return Ok(End::Stopped);
         };
-        let Inspected { state, config } = container?;
+        let Inspected { state, config, .. } = container?;
         if state.running {
             self.read_run = None;
             if self.gone.is_cancelled() {
@@ -184,6 +212,11 @@ impl Follower {
     async fn inspect(&self) -> Result<Inspected, Problem> {
         let _turn = self.requests.acquire().await;
         self.engine.get(&format!("/containers/{}/json", escape(&self.id)), PATIENCE).await
+    }
+
+    /// Returns the container if it is known to run.
+    async fn running(&self) -> Option<Inspected> {
+        self.reader.unless_stopped(self.inspect()).await?.ok().filter(|container| container.state.running)
     }
 
     /// Requests the log. Returns `None` if a log that is followed stays silent: Podman answers only
@@ -225,6 +258,7 @@ impl Follower {
         let Some(response) = opened else { return Ok(End::Later) };
         let mut lines = Lines::new(self.position, has_terminal);
         lines.joins_all = response.headers().contains_key("libpod-api-version");
+        lines.repeats = Repeats::of_engine(response.headers());
         self.reader.tell(None).await;
         let (mut stream, mut queue) = (Stream::new(response.into_body()), LineQueue::new(self.reader.key));
         let before = self.position;
@@ -250,8 +284,8 @@ impl Follower {
     ) -> Option<Result<End, Problem>> {
         loop {
             let taken = self.take(stream, lines, queue).await;
-            self.reader.figures.unreadable.fetch_add(std::mem::take(&mut lines.unreadable), Relaxed);
-            let was_full = queue.is_full();
+            self.reader.leave_out(std::mem::take(&mut lines.unreadable), &self.name);
+            let (was_full, offered) = (queue.is_full(), Instant::now());
             if !self.deliver(queue, Release::Finished).await {
                 return None;
             }
@@ -260,6 +294,12 @@ impl Follower {
             }
             if self.reader.stop.is_cancelled() {
                 return Some(Ok(End::Stopped));
+            }
+            if may_run
+                && offered.elapsed() > STALL
+                && self.running().await.is_some_and(|container| container.has_rotated_files())
+            {
+                return Some(Ok(End::Later));
             }
             if was_full {
                 continue;
@@ -272,8 +312,7 @@ impl Follower {
                 () = self.reader.stop.cancelled() => {}
                 () = self.gone.cancelled(), if may_run => {
                     // The answer may still have the last lines of a container that is removed.
-                    let container = self.reader.unless_stopped(self.inspect()).await;
-                    if matches!(container, Some(Ok(container)) if container.state.running) {
+                    if self.running().await.is_some() {
                         return Some(Ok(End::Later));
                     }
                     may_run = false;
@@ -355,6 +394,7 @@ fn add(queue: &mut LineQueue<Position>, line: Line, labels: &Streams, shows_earl
         Some(labels) if is_new => queue.push(labels, time_ns, text),
         Some(labels) if shows_earlier => queue.push_earlier(labels, time_ns, text),
         Some(_) => queue.skip(time_ns),
+        None if is_new => queue.leave_out(),
         None => {}
     }
     if let Some(behind) = behind.filter(|_| is_new) {

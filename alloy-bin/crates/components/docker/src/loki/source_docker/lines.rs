@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pieces::{CHUNK_BYTES, Piece, Pieces, Source, StreamItem};
 use super::position::Position;
+use super::repeats::Repeats;
 use alloy_component::log_source::EqualTimes;
 use alloy_docker_client::Problem;
 
@@ -41,6 +42,8 @@ pub(super) struct Lines {
     /// True if a piece continues a begun line whatever its timestamp is. Podman writes a line in
     /// pieces with different timestamps.
     pub(super) joins_all: bool,
+    /// Set if the engine may send a piece twice.
+    pub(super) repeats: Option<Repeats>,
     /// The number of pieces without a timestamp.
     pub(super) unreadable: u64,
 }
@@ -66,6 +69,7 @@ impl Lines {
             begun: [None, None],
             ready: VecDeque::new(),
             joins_all: false,
+            repeats: None,
             unreadable: 0,
         }
     }
@@ -125,6 +129,9 @@ impl Lines {
                 return;
             }
         };
+        if self.repeats.as_mut().is_some_and(|repeats| repeats.has(&piece)) {
+            return;
+        }
         let nth = self.times.count(piece.time_ns);
         if self.until.is_some_and(|until| piece.time_ns > until.max_ns) {
             // The last piece that was read no longer exists, because the log was rotated.

@@ -8,8 +8,9 @@ use super::*;
 use crate::loki::source_docker::containers::tests::streams;
 use crate::loki::source_docker::pieces::tests::frame;
 use alloy_component::readers::Event;
-use alloy_component::{Fanout, LogsReceiver};
+use alloy_component::{ConsumeError, Consumer, Fanout, LogsReceiver};
 use alloy_docker_client::Access;
+use alloy_formats::telemetry::LogBatch;
 use alloy_testing::{LogSink, Scripted};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -24,13 +25,22 @@ struct Following {
 
 /// Follows the container `c` of this engine.
 fn follow(url: &str, position: Option<Position>) -> Following {
+    follow_through(url, position, |sink| sink)
+}
+
+/// Works like [`follow`], with another receiver in front of the sink.
+fn follow_through(
+    url: &str,
+    position: Option<Position>,
+    front: fn(Arc<LogSink>) -> LogsReceiver,
+) -> Following {
     let receiver = Arc::new(LogSink::default());
     let (sender, events) = mpsc::channel(100);
     let (stop, gone) = (CancellationToken::new(), CancellationToken::new());
     let reader = Reader {
         key: 1,
         component: "id".into(),
-        fanout: Fanout::new(vec![receiver.clone() as LogsReceiver]),
+        fanout: Fanout::new(vec![front(receiver.clone())]),
         figures: Arc::default(),
         events: sender,
         stop: stop.clone(),
@@ -154,4 +164,35 @@ async fn reading_continues_after_a_damaged_place() {
     let following = follow(&server.url(), None);
     assert_eq!(following.receiver.lines(4).await, ["line 1", "line 2", "line 4", "line 5"]);
     assert_eq!(server.mistakes(), [""; 0]);
+}
+
+/// A receiver that lets the first line wait.
+struct Stalling(Arc<LogSink>);
+
+#[async_trait::async_trait]
+impl Consumer<LogBatch> for Stalling {
+    async fn consume(&self, batch: &LogBatch) -> Result<(), ConsumeError> {
+        if batch.streams[0].entries[0].line == "line 1" {
+            tokio::time::sleep(STALL + STALL / 10).await;
+        }
+        self.0.consume(batch).await
+    }
+}
+
+#[tokio::test]
+async fn a_rotated_log_is_requested_again_after_the_receivers_have_stalled() {
+    let log = r#""HostConfig": {"LogConfig": {"Type": "json-file", "Config": {"max-file": "5"}}}, "Config""#;
+    let inspect = ("/json", 200, container(true, 1).replace("\"Config\"", log));
+    let server = Scripted::start([
+        inspect.clone(),
+        // The first batch has at most 2,000 lines. While it waits, the engine leaves out a file.
+        ("/logs?", 200, lines(1..=2100) + &lines(3000..=3001)),
+        inspect.clone(),
+        inspect,
+        ("&since=", 200, lines(1..=3001)),
+    ]);
+    let server = server.await.unwrap();
+    let following = follow_through(&server.url(), None, |sink| Arc::new(Stalling(sink)));
+    let expected: Vec<String> = (1..=3001).map(|number| format!("line {number}")).collect();
+    assert!(following.receiver.lines(3001).await == expected, "{:?}", server.mistakes());
 }
