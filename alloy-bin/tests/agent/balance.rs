@@ -166,3 +166,52 @@ async fn the_other_targets_leave_the_member_that_has_a_heavy_one() {
     };
     until_async("both know the owners", &agents, || owners(&agents[0]) == owners(&agents[1])).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a long drill in real time"]
+async fn files_are_balanced_by_their_bytes_and_no_line_is_lost() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (addresses, receiver) =
+        (free_addresses(2).expect("free ports"), Receiver::start().await.expect("a port"));
+    let config = folder.path().join("config.alloy");
+    let text = format!(
+        r#"local.file_match "a" {{ path_targets = [{{ __path__ = "{}/*.txt" }}] }}
+        loki.source.file "a" {{
+            targets    = local.file_match.a.targets
+            forward_to = [loki.write.a.receiver]
+            clustering {{ enabled = true }}
+        }}
+        loki.write "a" {{
+            endpoint {{ url = "{}" }}
+        }}"#,
+        folder.path().display(),
+        receiver.push_url()
+    );
+    std::fs::write(&config, text).expect("writable");
+    let create =
+        |number| std::fs::File::create(folder.path().join(format!("{number}.txt"))).expect("writable");
+    let mut files: Vec<_> = (0..=30).map(create).collect();
+    let agents = [0, 1].map(|index| {
+        let (config, folder) = (config.clone(), folder.path().to_owned());
+        let flags = Flags { config, folder, name: NAMES[index], address: addresses[index], join: &addresses };
+        let mut start = Start::new(env!("CARGO_BIN_EXE_alloy").into(), &flags);
+        start.arguments.push("--cluster.timing=wan".into());
+        Process::start(start).expect("it starts")
+    });
+    let mut written = 0;
+    until_async("the load is even", &agents, || {
+        // The first file grows as fast as all others together.
+        for number in [0; 30].into_iter().chain(1..=30) {
+            written += 1;
+            files[number].write_all(format!("{written:0100}\n").as_bytes()).expect("writable");
+        }
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        let keys = json(&agents[0], "ownership")["keys"].as_array().cloned().unwrap_or_default();
+        let owned = |name| keys.iter().filter(|key| key["owner"] == name).count();
+        NAMES.map(owned).into_iter().min().is_some_and(|fewest| (1..=4).contains(&fewest))
+    })
+    .await;
+    assert!(reasons(&agents[0]).contains("has taken it to balance the load"), "{}", reasons(&agents[0]));
+    until_async("all lines have arrived", &agents, || receiver.counts().lines >= written).await;
+    assert_eq!(receiver.counts().doubled_lines, 0);
+}
