@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Each receiver gets its worst inputs from 32 senders at once. The agent stays below 512 MiB, remains a member, and serves a normal sender.
 
-The agent gets the memory budget that a limit of 512 MiB gives it, and the test compares the kernel's peak of its resident memory with that limit.
+The agent runs in a control group with that limit, or with the same memory budget if no group can be made. The test also compares the kernel's peak of its
+resident memory with the limit. At the end, the agent scrapes 32 large pages beside a normal one.
 The senders of an input have eight sizes, each half of the next, because the largest request that is accepted is worse than one that is refused.
 Before that, the test prints time and memory for a usual request of each receiver, and for one of ten times the size.
 
@@ -9,6 +10,8 @@ Before that, the test prints time and memory for a usual request of each receive
 """
 
 import collections
+import contextlib
+import functools
 import gzip
 import http.client
 import json
@@ -16,7 +19,7 @@ import pathlib
 import socket
 import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -25,6 +28,8 @@ from lib.servers import Quiet, serve
 
 MIB = 1 << 20
 LIMIT_MIB, SENDERS, SIZES = 512, 32, 8
+# The series of the largest scraped page, which has about 48 MiB.
+PAGE_SERIES = 5_000_000
 SINK, FARO, LOKI, WRITE, PYROSCOPE, OTLP, ZIPKIN, JAEGER, SYSLOG = range(2000, 2009)
 CONFIG = f"""
 faro.receiver "a" {{
@@ -190,7 +195,15 @@ WORST = [
 ]
 
 
+@functools.cache
+def page(series: int) -> bytes:
+    return gzip.compress(b"".join(b"a%x 1\n" % number for number in range(series)), 1)
+
+
 class Sink(Quiet):
+    def do_GET(self) -> None:
+        self.answer(200, page(int(self.path[1:])), Content_Encoding="gzip", Content_Type="text/plain")
+
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         self.answer(200)
@@ -222,6 +235,13 @@ def settle(agent: Agent) -> None:
     pathlib.Path(f"/proc/{agent.process().pid}/clear_refs").write_text("5")
 
 
+def check_alive(name: str, other: Agent, peak_mib: float) -> None:
+    if "a member is down" in other.said():
+        fail(f"{name}: the other member took the agent for dead")
+    if peak_mib > LIMIT_MIB:
+        fail(f"{name}: the agent took {peak_mib:.0f} MiB")
+
+
 def flood(agent: Agent, other: Agent, worst: Input) -> None:
     usual = next(usual for usual in USUAL if usual.route.port == worst.route.port)
     bodies, normal = [worst.body(worst.items >> halvings) for halvings in range(SIZES)], usual.body(usual.items // 10 + 1)
@@ -243,10 +263,7 @@ def flood(agent: Agent, other: Agent, worst: Input) -> None:
     peak = memory_mib(agent, "VmHWM")
     say(f"{worst.name}: {dict(sorted(answers.items()))} in {took_s:.1f} s, {peak:.0f} MiB; "
         f"normal sender {dict(served)} within {slowest_s:.2f} s, ready within {ready_s:.2f} s")
-    if "a member is down" in other.said():
-        fail(f"{worst.name}: the other member took the agent for dead")
-    if peak > LIMIT_MIB:
-        fail(f"{worst.name}: the agent took {peak:.0f} MiB")
+    check_alive(worst.name, other, peak)
     if set(served) - {200, 202, 204}:
         fail(f"{worst.name}: the normal sender was refused")
     if set(answers) - {200, 202, 204, 400, 413, 429, 503}:
@@ -265,19 +282,69 @@ def measure(agent: Agent, usual: Input) -> None:
     say(f"{usual.name}: {'; '.join(figures)}")
 
 
+def scrape_large_pages(agent: Agent, other: Agent) -> None:
+    sizes = [PAGE_SERIES >> sender % SIZES for sender in range(SENDERS)] + [10]
+    for size in sizes:
+        page(size)
+    targets = ", ".join(f'{{__address__ = "127.0.0.1:{SINK}", __metrics_path__ = "/{size}", instance = "{number}"}}' for number, size in enumerate(sizes))
+    settle(agent)
+    agent.write(CONFIG + f'prometheus.scrape "a" {{ targets = [{targets}]; scrape_interval = "10s"; forward_to = [prometheus.remote_write.a.receiver] }}')
+    agent.get("/-/reload")
+    time.sleep(30)
+    facts = {key["name"]: key["fact"] for key in agent.json("/api/v0/cluster/ownership?facts=true")["keys"]}
+    up = {name.rpartition("/")[2] for name, fact in facts.items() if fact and "error" not in fact}
+    peak = memory_mib(agent, "VmHWM")
+    say(f"scrapes: pages of {sorted(map(int, up))} series are up, {peak:.0f} MiB")
+    members_agree([agent, other])
+    check_alive("scrapes", other, peak)
+    if "10" not in up:
+        fail("the normal page was not scraped")
+
+
+@contextlib.contextmanager
+def started_with_limit(agent: Agent) -> Iterator[None]:
+    """Starts the agent in a new control group below the test's own. Only version 1 allows that beside other processes."""
+    lines = pathlib.Path("/proc/self/cgroup").read_text().splitlines()
+    own = next((pathlib.Path(f"/sys/fs/cgroup/memory{line.split(':', 2)[2]}") for line in lines if ":memory:" in line), None)
+    if own is None:
+        say("there is no control group of version 1 for memory, so the agent gets a flag")
+        agent.flags.append(f"--memory.budget={LIMIT_MIB // 2}MiB")
+        start(agent)
+        yield
+        return
+    group = own / f"alloy-{time.time_ns()}"
+    group.mkdir()
+    (group / "memory.limit_in_bytes").write_text(str(LIMIT_MIB * MIB))
+    (group / "cgroup.procs").write_text("0")
+    agent.launch()
+    (own / "cgroup.procs").write_text("0")
+    try:
+        wait_until("the agent's budget is half of its limit", lambda: agent.total("alloy_memory_budget_bytes") == LIMIT_MIB * MIB // 2)
+        yield
+    finally:
+        agent.kill()
+        group.rmdir()
+
+
 def test() -> None:
     serve(Sink, SINK)
     agent, other = cluster(["one", "two"], CONFIG)
-    agent.flags.append(f"--memory.budget={LIMIT_MIB // 2}MiB")
     other.config = ""
-    start(agent, other)
-    members_agree([agent, other])
+    start(other)
+    with started_with_limit(agent):
+        members_agree([agent, other])
+        send_all(agent, other)
+
+
+def send_all(agent: Agent, other: Agent) -> None:
     for usual in USUAL:
         if OPTIONS.only in usual.name:
             measure(agent, usual)
     for worst in WORST:
         if OPTIONS.only in worst.name:
             flood(agent, other, worst)
+    if OPTIONS.only in "scrapes":
+        scrape_large_pages(agent, other)
 
 
 if __name__ == "__main__":

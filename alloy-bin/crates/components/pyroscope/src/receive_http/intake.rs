@@ -23,6 +23,8 @@ use alloy_system::memory::Reservation;
 /// The maximum size of a body, before and after decompression. Pyroscope takes profiles of 4 MiB
 /// unless its limits are raised.
 const BODY_BYTES_MAX: usize = 64 << 20;
+/// The most profiles of one request. Each becomes a request to the endpoint, and a profiler for a whole node sends some hundreds.
+const PROFILES_MAX: usize = 10_000;
 /// The memory of a series, a label or a profile beside its bytes.
 const ELEMENT_BYTES: usize = 384;
 /// The copies of a profile and its labels: a record for the log, and its place in the log's buffer.
@@ -97,7 +99,7 @@ async fn answer_push(push: Arc<Push<PyroscopeApi>>, request: Request) -> Respons
         // JSON and labels are copied.
         memory.add(elements * ELEMENT_BYTES + body.len())?;
         let series = if is_json { push::from_json(&body) } else { push::from_protobuf(&body) };
-        Ok(profiles(series.map_err(Refusal::malformed)?))
+        profiles(series.map_err(Refusal::malformed)?)
     };
     match take(push, request, read).await {
         // An empty `PushResponse`.
@@ -119,14 +121,19 @@ async fn answer_ingest(push: Arc<Push<PyroscopeApi>>, request: Request) -> Resul
     take(push, request, read).await
 }
 
-fn profiles(series: Vec<Series>) -> Vec<Profile> {
+fn profiles(series: Vec<Series>) -> Result<Vec<Profile>, Refusal> {
     let taken_ms = now_ms();
     let all = series.into_iter().flat_map(|series| {
         let contents: Vec<ProfileContent> = series.contents().collect();
         let labels = with_service_name(series.labels);
         contents.into_iter().map(move |content| Profile { labels: labels.clone(), taken_ms, content })
     });
-    all.collect()
+    let all: Vec<Profile> = all.take(PROFILES_MAX + 1).collect();
+    if all.len() > PROFILES_MAX {
+        let reason = format!("the request has more than {PROFILES_MAX} profiles; send fewer at once");
+        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
+    }
+    Ok(all)
 }
 
 /// Adds the label `service_name`, or `app_name` if there is a service name. As in Alloy, its value
@@ -165,4 +172,21 @@ fn refused(refusal: &Refusal) -> Response {
     let error = serde_json::json!({ "code": code, "message": refusal.reason() });
     tracing::debug!(code, reason = refusal.reason(), "a push was refused");
     (refusal.status(), [(header::CONTENT_TYPE, JSON)], error.to_string()).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_has_a_limited_number_of_profiles() {
+        let read = |count| {
+            let body = format!(r#"{{"series": [{{"samples": [{}]}}]}}"#, vec!["{}"; count].join(","));
+            profiles(push::from_json(&Bytes::from(body)).unwrap())
+                .map(|all| all.len())
+                .map_err(|refusal| refusal.status())
+        };
+        assert_eq!(read(PROFILES_MAX), Ok(PROFILES_MAX));
+        assert_eq!(read(PROFILES_MAX + 1), Err(StatusCode::PAYLOAD_TOO_LARGE));
+    }
 }
