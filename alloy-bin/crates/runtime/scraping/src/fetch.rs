@@ -14,10 +14,11 @@ use super::inflate::with_inflated_within;
 use alloy_http::HttpClient;
 use alloy_system::memory::{self, Reservation};
 
-/// The most memory of a page that a thread of the runtime handles, which has warm buffers: about 100,000 series.
+/// The most memory and the most samples of a page that is light work. New series take about 2 µs each, so this is a tenth of a second.
 const LIGHT_BYTES: usize = 64 << 20;
-/// The size up to which the series of a page are estimated instead of counted.
-const UNCOUNTED_BYTES: usize = 1 << 20;
+const LIGHT_SAMPLES: usize = 50_000;
+/// The most samples of a page that costs less than a change of threads is worth.
+const FEW_SAMPLES: usize = 2000;
 /// The memory of a sample beside its labels.
 const SAMPLE_BYTES: usize = 32;
 /// The forms in which the samples of a page are in memory: decoded, and encoded.
@@ -71,10 +72,12 @@ pub struct Fetched {
 
 impl Fetched {
     /// Decompresses the page and passes it to `read`, as soon as the memory budget has room for the page and its samples. Each
-    /// sample gets `label_bytes` of the target's labels. The result contains the reservation for the samples.
+    /// sample gets `label_bytes` of the target's labels. `last_samples` is the number of samples on the target's last page. The
+    /// result contains the reservation for the samples.
     pub(super) async fn with_page<R>(
         &self,
         label_bytes: usize,
+        last_samples: usize,
         read: impl FnOnce(&[u8]) -> R,
     ) -> anyhow::Result<(R, Reservation)> {
         let is_protobuf = self.content_type.as_ref().is_some_and(|kind| kind.contains("protobuf"));
@@ -82,8 +85,12 @@ impl Fetched {
         let decode = |memory: &mut Reservation| -> anyhow::Result<R> {
             let memory = RefCell::new(memory);
             let mut read = |page: &[u8]| -> anyhow::Result<R> {
-                let samples = samples_max(page, is_protobuf).saturating_mul(SAMPLE_BYTES + label_bytes);
-                memory.borrow_mut().add(samples.saturating_add(page.len()).saturating_mul(COPIES))?;
+                let samples = samples_max(page, is_protobuf);
+                if samples > LIGHT_SAMPLES {
+                    memory.borrow_mut().make_heavy();
+                }
+                let bytes = samples.saturating_mul(SAMPLE_BYTES + label_bytes);
+                memory.borrow_mut().add(bytes.saturating_add(page.len()).saturating_mul(COPIES))?;
                 Ok(read.take().expect("nothing is added after the page was read")(page))
             };
             if !self.is_gzip {
@@ -99,6 +106,12 @@ impl Fetched {
             result?
         };
         let mut memory = reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
+        match last_samples {
+            1..=FEW_SAMPLES => memory.stay_on_worker(),
+            // Otherwise the page would be decompressed twice.
+            LIGHT_SAMPLES.. => memory.make_heavy(),
+            _ => {}
+        }
         let result = memory.decode(decode).await.map_err(as_page_error)?;
         Ok((result, memory))
     }
@@ -120,9 +133,7 @@ fn as_page_error(error: anyhow::Error) -> anyhow::Error {
 
 /// Returns about the highest number of samples that the page can have.
 fn samples_max(page: &[u8], is_protobuf: bool) -> usize {
-    if page.len() <= UNCOUNTED_BYTES {
-        page.len() / 64
-    } else if is_protobuf {
+    if is_protobuf {
         // These are the tags of a series, and of a bucket or a quantile.
         memchr::memchr2_iter(0x22, 0x1a, page).count()
     } else {

@@ -6,7 +6,7 @@
 //! does not match the length, the page is decompressed as a stream, which also gives a clear error
 //! text.
 
-use std::cell::RefCell;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -15,8 +15,8 @@ use libdeflater::Decompressor;
 use super::fetch::TooLarge;
 use alloy_formats::{Compression, UnpackError, unpack_within};
 
-/// Buffers that a thread keeps between two pages, so that the next page uses warm memory.
-struct Bench {
+/// Buffers that are kept between two pages, so that the next page uses warm memory.
+struct Buffers {
     inflater: Decompressor,
     page: Vec<u8>,
 }
@@ -24,12 +24,15 @@ struct Bench {
 /// Maximum size of the buffer that is kept. The memory of a larger page is freed at once.
 const KEPT_BYTES_MAX: usize = 3 << 20;
 
-thread_local! {
-    static BENCH: RefCell<Bench> = RefCell::new(Bench { inflater: Decompressor::new(), page: Vec::new() });
+/// The most buffers that are kept. There are only as many as pages were read at the same time.
+const KEPT_MAX: usize = 16;
+
+fn kept() -> MutexGuard<'static, Vec<Buffers>> {
+    static KEPT: Mutex<Vec<Buffers>> = Mutex::new(Vec::new());
+    KEPT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Decompresses a page of less than `limit` bytes and passes it to `read`. `read` must not call
-/// this function again.
+/// Decompresses a page of less than `limit` bytes and passes it to `read`.
 pub(super) fn with_inflated<R>(
     packed: &[u8],
     limit: usize,
@@ -45,19 +48,24 @@ pub(super) fn with_inflated_within<R>(
     may_grow_to: &mut dyn FnMut(usize) -> bool,
     read: impl FnOnce(&[u8]) -> R,
 ) -> anyhow::Result<R> {
-    BENCH.with_borrow_mut(|Bench { inflater, page }| {
-        let result = match at_once(inflater, packed, limit, may_grow_to, page) {
-            Some(length) => Ok(read(&page[..length])),
-            None => {
-                *page = Vec::new();
-                stream(packed, limit, may_grow_to).map(|page| read(&page))
-            }
-        };
-        if page.len() > KEPT_BYTES_MAX {
+    let last = kept().pop();
+    let mut buffers = last.unwrap_or_else(|| Buffers { inflater: Decompressor::new(), page: Vec::new() });
+    let Buffers { inflater, page } = &mut buffers;
+    let result = match at_once(inflater, packed, limit, may_grow_to, page) {
+        Some(length) => Ok(read(&page[..length])),
+        None => {
             *page = Vec::new();
+            stream(packed, limit, may_grow_to).map(|page| read(&page))
         }
-        result
-    })
+    };
+    if page.len() > KEPT_BYTES_MAX {
+        *page = Vec::new();
+    }
+    let mut kept = kept();
+    if kept.len() < KEPT_MAX {
+        kept.push(buffers);
+    }
+    result
 }
 
 /// Decompresses the page into the beginning of `page` and returns its length. `None`: the page has

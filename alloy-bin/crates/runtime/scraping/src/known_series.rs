@@ -77,6 +77,11 @@ impl KnownSeries {
         if page.is_empty() { None } else { handed_page::pack(&page, bytes_max) }
     }
 
+    /// Returns about the number of lines of the last page.
+    pub(super) fn lines(&self) -> usize {
+        self.groups.iter().map(|group| group.lines.all.len().saturating_sub(group.ended.len())).sum()
+    }
+
     /// Prepares for pages that are read with other parameters than `reading`, which may give the series other labels.
     pub(super) fn retire(&mut self, reading: Reading<'_>) {
         self.read_inherited(reading);

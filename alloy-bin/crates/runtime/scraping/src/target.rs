@@ -321,12 +321,42 @@ impl TargetScraper {
             work.failed(wrong);
         }
         self.note_left_out(counts);
+        let pass_on = async {
+            let (batch, samples) =
+                self.batch(scraped, time_ms, counts, [duration.as_secs_f64(), up, body_bytes]);
+            let refusal = self.receivers.offer(&batch).await.err();
+            (refusal, samples, batch.len())
+        };
+        let (refusal, samples, offered) = match &memory {
+            Some(memory) => memory.process(pass_on).await,
+            None => pass_on.await,
+        };
+        work.set("alloy.samples", samples);
+        if let Some(error) = &refusal {
+            self.figures.refused_samples.fetch_add(offered as u64, Ordering::Relaxed);
+            tracing::debug!(target = %self.spec.name, %error, "samples were refused");
+        }
+        self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
+        let error =
+            wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
+        Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
+    }
+
+    /// Compares the page with the last one. Returns its samples with the markers and the agent's own series, and the number
+    /// of its own samples.
+    fn batch(
+        &mut self,
+        page: Option<Found>,
+        time_ms: i64,
+        counts: Counts,
+        [duration_s, up, body_bytes]: [f64; 3],
+    ) -> (SampleBatch, usize) {
         let reading = reading(&self.spec, &self.settings, time_ms);
-        let followed = self.series.follow(scraped, reading);
+        let followed = self.series.follow(page, reading);
         let samples = followed.samples;
         // The order is that of `Settings::own_series`.
         let own = [
-            duration.as_secs_f64(),
+            duration_s,
             counts.relabeled as f64,
             counts.scraped as f64,
             followed.added as f64,
@@ -336,21 +366,9 @@ impl TargetScraper {
             self.settings.limits.timeout.as_secs_f64(),
         ];
         let mut batch = followed.into_batch(&own, reading);
-        work.set("alloy.samples", samples);
         batch.set_lane(self.lane());
         batch.set_source(self.spec.key);
-        let refusal = match &memory {
-            Some(memory) => memory.process(self.receivers.offer(&batch)).await.err(),
-            None => self.receivers.offer(&batch).await.err(),
-        };
-        if let Some(error) = &refusal {
-            self.figures.refused_samples.fetch_add(batch.len() as u64, Ordering::Relaxed);
-            tracing::debug!(target = %self.spec.name, %error, "samples were refused");
-        }
-        self.figures.samples.fetch_add(samples as u64, Ordering::Relaxed);
-        let error =
-            wrong.or_else(|| refusal.as_ref().map(|error| format!("the samples were refused: {error}")));
-        Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
+        (batch, samples)
     }
 
     /// Returns the result of [`TargetScraper::page`] and its duration, unless this member must not write it.
@@ -400,7 +418,7 @@ impl TargetScraper {
             };
             Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.len()))
         };
-        let (read, memory) = fetched.with_page(self.spec.labels.bytes(), read).await?;
+        let (read, memory) = fetched.with_page(self.spec.labels.bytes(), self.series.lines(), read).await?;
         self.memory = Some(Box::new(memory));
         read
     }
