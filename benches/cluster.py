@@ -4,7 +4,7 @@
     benches/cluster.py --alloy target/release/alloy --targets 50000
 
 The targets count their requests, so balance and slots are measured outside the agents. One further agent scrapes the same targets
-alone during the first phase, for the comparison of CPU time. The exit code is 1 if a goal is missed. With the default interval the
+alone during the first phase, for the comparison of CPU time, and another one a fifth of them. The exit code is 1 if a goal is missed. With the default interval the
 run takes eight minutes.
 """
 
@@ -29,14 +29,15 @@ import time
 import urllib.request
 
 BUSIEST_MAX, TAKEOVER_S_MAX, CPU_RATIO_MAX = 1.10, 3.0, 1.3
-ALONE = "alone"
+# The agents without a cluster.
+ALONE, FIFTH = "alone", "alone-fifth"
 # The series that an agent adds to each scrape.
 OWN_SERIES = 5
 REQUEST = re.compile(rb"GET /(\d+)\?member=([\w-]+) ")
 LENGTH = re.compile(rb"(?i)content-length: *(\d+)")
 CONFIG = """
 discovery.file "all" {{
-    files = ["{folder}/targets.json"]
+    files = [sys.env("TARGETS")]
 }}
 prometheus.scrape "all" {{
     targets         = discovery.file.all.targets
@@ -86,7 +87,7 @@ class Site:
         target, member = int(request[1]), request[2].decode()
         if member == ALONE:
             self.requests_alone += 1
-        else:
+        elif member != FIFTH:
             self.times[target].append(time.monotonic())
             self.scrapers[target] = member
         return self.answers[target]
@@ -134,18 +135,19 @@ class Connection(asyncio.Protocol):
 
 
 class Agent:
-    """A running agent. It joins the given ones, unless it is the one that works alone."""
+    """A running agent. It joins the given ones, unless it works alone."""
 
     def __init__(self, name: str, program: str, folder: pathlib.Path, others: list["Agent"]) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.name, self.address = name, f"127.0.0.1:{free.getsockname()[1]}"
         command = [program, "run", f"{folder}/config.alloy", f"--storage.path={folder}/{name}", f"--server.http.listen-addr={self.address}"]
-        if name != ALONE:
+        if name not in (ALONE, FIFTH):
             addresses = ",".join(other.address for other in others)
             command += ["--cluster.enabled", f"--cluster.node-name={name}", f"--cluster.join-addresses={addresses}"]
         self.log = folder / f"{name}.log"
+        targets = folder / ("fifth.json" if name == FIFTH else "targets.json")
         with self.log.open("wb") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, "MEMBER": name})
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env={**os.environ, "MEMBER": name, "TARGETS": str(targets)})
 
     def metric(self, name: str) -> float:
         """Returns the sum of a metric's series; 0 if the agent does not answer yet."""
@@ -192,12 +194,13 @@ class Run:
         groups = [{"targets": [f"127.0.0.1:{self.site.port}"], "labels": {"__metrics_path__": f"/{target}", "instance": f"target-{target}"}}
                   for target in range(targets)]
         (folder / "targets.json").write_text(json.dumps(groups))
-        (folder / "config.alloy").write_text(CONFIG.format(folder=folder, interval=interval, port=self.site.port))
+        (folder / "fifth.json").write_text(json.dumps(groups[1::5]))
+        (folder / "config.alloy").write_text(CONFIG.format(interval=interval, port=self.site.port))
 
     def start(self, name: str) -> Agent:
         agent = Agent(name, self.program, self.folder, self.members)
         self.started.append(agent)
-        if name != ALONE:
+        if name not in (ALONE, FIFTH):
             self.members.append(agent)
         return agent
 
@@ -227,20 +230,22 @@ class Run:
         balanced = sum(member.metric("alloy_cluster_balanced_keys") for member in self.members)
         self.phases.append(Phase(name, begin, time.monotonic(), before, self.busiest(), balanced))
 
-    def compare_with(self, alone: Agent) -> None:
-        """Prints the CPU time and the memory of the members, and of the agent that works alone."""
-        agents, seconds = [*self.members, alone], max(self.interval, 15 // self.interval * self.interval)
+    def compare_with(self, fifth: Agent, alone: Agent) -> None:
+        """Prints the CPU time and the memory of the members, and of the agents that work alone."""
+        agents, seconds = [*self.members, fifth, alone], max(self.interval, 15 // self.interval * self.interval)
         before, requests = [agent.cpu_s() for agent in agents], self.site.requests_alone
         time.sleep(seconds)
         cores = [(agent.cpu_s() - cpu_s) / seconds for agent, cpu_s in zip(agents, before, strict=True)]
         if self.site.requests_alone - requests < 0.95 * len(self.site.series) * seconds / self.interval:
             self.misses.append("the agent alone has not kept up")
         loads = self.site.loads()
+        loads[ALONE], loads[FIFTH] = loads.total(), sum(series + OWN_SERIES for series in self.site.series[1::5])
         print("| agent | targets | samples/s | cores | memory, MiB |\n| --- | --- | --- | --- | --- |")
         for agent, used in zip(agents, cores, strict=True):
-            samples = (loads.total() if agent is alone else loads[agent.name]) / self.interval
+            samples = loads[agent.name] / self.interval
             print(f"| {agent.name} | {agent.metric('alloy_ownership_acting'):.0f} | {samples:.0f} | {used:.3f} | {agent.memory_mib():.0f} |")
-        self.judge("CPU time of all members / that of one agent alone", sum(cores[:-1]) / cores[-1], CPU_RATIO_MAX)
+        print(f"\nCPU time of a member / that of an agent with a fifth of the targets: {statistics.mean(cores[:-2]) / cores[-2]:.2f}")
+        self.judge("CPU time of all members / that of one agent alone", sum(cores[:-2]) / cores[-1], CPU_RATIO_MAX)
 
     def judge(self, what: str, value: float, limit: float) -> None:
         print(f"\n{what}: {value:.2f} (goal: {limit})\n", flush=True)
@@ -250,13 +255,14 @@ class Run:
     def measure(self) -> None:
         for number in range(5):
             self.start(f"alloy-{number}")
-        alone = self.start(ALONE)
+        fifth, alone = self.start(FIFTH), self.start(ALONE)
         self.wait_for_owners()
         begin = time.monotonic()
         before = self.wait_for_balance()
         # The first pages of a target cost more than the later ones, also on a new owner.
         time.sleep(self.interval)
-        self.compare_with(alone)
+        self.compare_with(fifth, alone)
+        fifth.process.kill()
         alone.process.kill()
         self.end_phase("start", begin, before)
 
