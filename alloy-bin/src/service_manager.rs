@@ -38,7 +38,7 @@ impl ServiceManager {
         self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", now.tv_sec * 1_000_000 + now.tv_nsec / 1000));
         let status = match reload.await {
             Ok(()) => "the configuration was loaded",
-            Err(_) => "the new configuration does not run, the old one goes on; the log says why",
+            Err(_) => "the new configuration does not run, the old one goes on; the agent's log says why",
         };
         self.tell(&format!("READY=1\nSTATUS={status}"));
     }

@@ -165,7 +165,7 @@ pub(crate) async fn compare(rival: &Rival, run: &Run) -> anyhow::Result<String> 
         log = per_sample(&sides, OUTAGE, log_figures).await?;
     }
     let mut table = format!(
-        "\n| {}, load {load:.1} | CPU s per million samples | times steady | bytes of log per sample |\n| --- | --- | --- | --- |\n",
+        "\n| {}, load {load:.1} | CPU s per million samples | times steady | bytes of WAL per sample |\n| --- | --- | --- | --- |\n",
         rival.name()
     );
     for (index, ((name, _), own)) in CHANGES.iter().zip(&cpu).enumerate() {

@@ -106,7 +106,7 @@ pub(crate) async fn backlog(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell
     let work = Scrapes { targets: &pages.address(), count: shape.targets, interval_s: 1, write_url: &url };
     let mut agent = rival.scrape(&run.folder, &work)?;
     let storage = run.folder.join("storage");
-    wait_for("the log has a gibibyte", Duration::from_secs(400), || used_bytes(&storage) >= BACKLOG).await?;
+    wait_for("the WAL has a gibibyte", Duration::from_secs(400), || used_bytes(&storage) >= BACKLOG).await?;
     agent.kill()?;
     let size = used_bytes(&storage);
     let before = pages.served();
@@ -117,7 +117,7 @@ pub(crate) async fn backlog(rival: &Rival, run: &Run) -> anyhow::Result<Vec<Cell
     let usage = Usage::of(&agent)?;
     agent.kill()?;
     Ok(vec![
-        Cell::plain("MiB of log", size as f64 / 1048576.0, 0),
+        Cell::plain("MiB of WAL", size as f64 / 1048576.0, 0),
         Cell::cost("s to the first scrape", first, 2),
         Cell::cost("CPU s until then", usage.cpu_s, 2),
         Cell::cost("MiB of memory then", usage.rss_mib, 1),

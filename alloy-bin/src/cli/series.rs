@@ -143,7 +143,7 @@ fn read(directory: &Path, is_wanted: impl Fn(&Labels) -> bool) -> anyhow::Result
         }
     })?;
     if is_cut {
-        bail!("the log has more than {SERIES_MAX} series; select some with target-stats or sample-stats");
+        bail!("the WAL has more than {SERIES_MAX} series; select some with target-stats or sample-stats");
     }
     if unreadable + foreign > 0 {
         eprintln!(

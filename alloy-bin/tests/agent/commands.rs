@@ -221,11 +221,11 @@ prometheus.remote_write "x" {
     assert_eq!((code, out.as_str()), (0, "a.alloy: valid, 1 component\n"), "{err}");
     let lines: Vec<&str> = err.lines().filter(|line| line.starts_with("Warning")).collect();
     let expected = [
-        "Warning: a.alloy:6:4: capacity has no effect here: the queue is the log on disk, which max_bytes in the block \
+        "Warning: a.alloy:6:4: capacity has no effect here: the queue is the WAL on disk, which max_bytes in the block \
          wal limits",
-        "Warning: a.alloy:10:3: truncate_frequency has no effect here: the log is freed as soon as the endpoint has the \
+        "Warning: a.alloy:10:3: truncate_frequency has no effect here: the WAL is freed as soon as the endpoint has the \
          data",
-        "Warning: a.alloy:11:3: min_keepalive_time has no effect here: the log is freed as soon as the endpoint has the \
+        "Warning: a.alloy:11:3: min_keepalive_time has no effect here: the WAL is freed as soon as the endpoint has the \
          data",
     ];
     assert_eq!(lines, expected);

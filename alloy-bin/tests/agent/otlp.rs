@@ -96,7 +96,7 @@ fn what_has_no_meaning_here_is_an_error_that_says_what_to_do() {
     check(
         "otelcol.auth.headers \"a\" {\nheader {\nkey = \"a\"\nvalue = \"b\"\nfrom_context = \"c\"\n}\n}\n\
          otelcol.receiver.otlp \"a\" {\ngrpc {\nauth = otelcol.auth.headers.b.handler\n}\noutput { }\n}",
-        &["between a receiver and an exporter is a log", "otelcol.auth.headers.b"],
+        &["between a receiver and an exporter is a WAL", "otelcol.auth.headers.b"],
     );
 }
 

@@ -117,7 +117,7 @@ const INSTEAD: &[(&str, &str)] = &[
         "prometheus.exporter.static",
         "write the text to a file for the collector textfile of prometheus.exporter.unix",
     ),
-    ("prometheus.write", "prometheus.remote_write keeps samples in a log on disk, too"),
+    ("prometheus.write", "prometheus.remote_write keeps samples in a WAL on disk, too"),
     ("pyroscope", "run Alloy beside this agent for profiles"),
     (
         "pyroscope.ebpf",

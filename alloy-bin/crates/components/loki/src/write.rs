@@ -73,7 +73,7 @@ impl Decode for EndpointArguments {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("queue_config", "the queue is the log on disk, which max_bytes in the block wal limits")],
+            &[("queue_config", "the queue is the WAL on disk, which max_bytes in the block wal limits")],
         );
         let arguments = EndpointArguments {
             common: EndpointBlock::read(body, Duration::from_secs(10), true),

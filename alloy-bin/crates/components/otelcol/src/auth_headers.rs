@@ -31,7 +31,7 @@ impl Decode for Headers {
 impl Decode for Header {
     fn decode(body: &mut Body<'_>) -> Self {
         let log =
-            "between a receiver and an exporter is a log, which keeps no headers of requests; set a value";
+            "between a receiver and an exporter is a WAL, which keeps no headers of requests; set a value";
         alloy_config::refused(
             body,
             &[("from_attribute", log), ("from_context", log), ("default_value", log)],

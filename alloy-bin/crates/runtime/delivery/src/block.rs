@@ -260,12 +260,12 @@ impl WalBlock {
 
 impl Decode for WalBlock {
     fn decode(body: &mut Body<'_>) -> Self {
-        const FREED: &str = "the log is freed as soon as the endpoint has the data";
-        const AT_ONCE: &str = "the log is read as it is written";
+        const FREED: &str = "the WAL is freed as soon as the endpoint has the data";
+        const AT_ONCE: &str = "the WAL is read as it is written";
         ignore_with_warning(
             body,
             &[
-                ("drain_timeout", "what is not sent when the agent stops stays in the log"),
+                ("drain_timeout", "what is not sent when the agent stops stays in the WAL"),
                 ("max_read_frequency", AT_ONCE),
                 ("max_segment_age", "max_bytes and max_keepalive_time limit what is kept"),
                 ("min_keepalive_time", FREED),
@@ -273,7 +273,7 @@ impl Decode for WalBlock {
                 ("truncate_frequency", FREED),
             ],
         );
-        always(body, "enabled", true, "the log is always on, and keeps the data while an endpoint is down");
+        always(body, "enabled", true, "the WAL is always on, and keeps the data while an endpoint is down");
         let default = LogLimits::default();
         let max_age = body.optional("max_keepalive_time", Duration::ZERO);
         let limits = LogLimits {

@@ -113,7 +113,7 @@ impl EndpointLog {
         with_points: Option<WithPoints>,
         segments: Segments,
     ) -> anyhow::Result<Self> {
-        let of = || format!("cannot open the log {}", directory.display());
+        let of = || format!("cannot open the WAL {}", directory.display());
         let log = open_log(directory, name, limits, with_points.is_some(), segments).with_context(of)?;
         EndpointLog::of(log, directory, name, limits, with_points).with_context(of)
     }
@@ -142,7 +142,7 @@ impl EndpointLog {
         segments: Segments,
     ) -> anyhow::Result<Self> {
         let Options { directory, endpoint, log: limits, batching, .. } = options;
-        let of = || format!("cannot open the log {}", directory.display());
+        let of = || format!("cannot open the WAL {}", directory.display());
         let with_points = batching.form.with_points;
         let log =
             open_log(directory, &endpoint.name, limits, with_points.is_some(), segments).with_context(of)?;
@@ -483,7 +483,7 @@ fn open_log(
         damaged_records = recovery.damaged.iter().map(|range| range.end - range.start).sum::<u64>(),
         unreadable_segments = recovery.unreadable_segments.len(),
         cursors_lost = recovery.cursors_lost,
-        "opened the log"
+        "opened the WAL"
     );
     Ok(log)
 }

@@ -60,7 +60,7 @@ impl Journal {
         let journal = Journal { endpoint_log, kept: Mutex::default() };
         let mut position = journal.endpoint_log.next_to_send(0);
         loop {
-            let of = || format!("cannot read the log {}", directory.display());
+            let of = || format!("cannot read the WAL {}", directory.display());
             let items = journal.endpoint_log.read_now(position).with_context(of)?;
             let Some(last) = items.last() else { return Ok(journal) };
             position = last.next();

@@ -173,7 +173,7 @@ impl Logs {
                 tracing::info!(
                     endpoint = log.name(),
                     member = parcel.from,
-                    "adopting the log of a member that leaves"
+                    "adopting the WAL of a member that leaves"
                 );
                 log
             }

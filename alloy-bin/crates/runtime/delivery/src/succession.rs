@@ -59,7 +59,7 @@ pub(super) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
             let _ = fs::remove_file(path.join(MARK));
             continue;
         }
-        ensure!(!open_logs::is_open(&path), "the log {} is still in use", path.display());
+        ensure!(!open_logs::is_open(&path), "the WAL {} is still in use", path.display());
         match content(&path) {
             Content::Other => {}
             content => left.push((name, content)),
@@ -76,12 +76,12 @@ pub(super) fn succeed(storage: &Path, endpoints: &[&EndpointBlock]) -> anyhow::R
         let path = wal.join(name);
         if let Some(heir) = heir {
             let to = wal.join(&heir);
-            fs::rename(&path, &to).with_context(|| format!("cannot rename the log {}", path.display()))?;
+            fs::rename(&path, &to).with_context(|| format!("cannot rename the WAL {}", path.display()))?;
             let _ = fs::remove_file(to.join(MARK));
             tracing::info!(
                 from = name,
                 to = heir,
-                "an endpoint goes on with the log of the one that it replaces"
+                "an endpoint goes on with the WAL of the one that it replaces"
             );
             continue;
         }

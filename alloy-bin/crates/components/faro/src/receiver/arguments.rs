@@ -61,7 +61,7 @@ impl Decode for Server {
             body,
             "include_metadata",
             false,
-            "no component here reads the headers of requests, because between a receiver and an exporter is a log",
+            "no component here reads the headers of requests, because between a receiver and an exporter is a WAL",
         );
         let host = body.optional("listen_address", "127.0.0.1".to_owned());
         let port = body.optional("listen_port", PORT);

@@ -71,13 +71,13 @@ impl Default for Queue {
 
 impl Decode for Queue {
     fn decode(body: &mut Body<'_>) -> Self {
-        const LOG: &str = "the queue is the log on disk, which max_bytes in the block wal limits";
+        const LOG: &str = "the queue is the WAL on disk, which max_bytes in the block wal limits";
         alloy_config::ignore_with_warning(body, &[("queue_size", LOG), ("sizer", LOG)]);
         Storage::read(body);
         for (name, value, why) in [
-            ("enabled", true, "the log is always on, and keeps the data while an endpoint is down"),
+            ("enabled", true, "the WAL is always on, and keeps the data while an endpoint is down"),
             ("block_on_overflow", false, "a full log refuses, and clients are told to come again"),
-            ("wait_for_result", false, "a batch is accepted when it is in the log"),
+            ("wait_for_result", false, "a batch is accepted when it is in the WAL"),
         ] {
             alloy_config::always(body, name, value, why);
         }
@@ -285,7 +285,7 @@ impl ClientBlock {
         body.unsupported(&["authority"]);
         alloy_config::ignore_with_warning(
             body,
-            &[("wait_for_ready", "data that cannot be sent waits in the log")],
+            &[("wait_for_ready", "data that cannot be sent waits in the WAL")],
         );
         let balancer = body.optional("balancer_name", "round_robin".to_owned());
         if !matches!(balancer.as_str(), "round_robin" | "pick_first" | "") {

@@ -175,7 +175,7 @@ fn endpoint(body: &mut Body<'_>, default: &str) -> String {
         body,
         "include_metadata",
         false,
-        "no component here reads the headers of requests, because between a receiver and an exporter is a log",
+        "no component here reads the headers of requests, because between a receiver and an exporter is a WAL",
     );
     let endpoint: String = body.optional("endpoint", default.to_owned());
     if !is_listen_address(&endpoint) {

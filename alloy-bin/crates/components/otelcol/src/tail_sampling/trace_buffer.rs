@@ -103,7 +103,7 @@ impl TraceBuffer {
             Journal::open(&directory, &context.id, |found| records::replay(&mut sampler, now, found))?;
         let traces = sampler.replayed(now, RETURN_WAIT);
         if traces > 0 {
-            tracing::info!(component_id = &*context.id, traces, "the log has traces without a decision");
+            tracing::info!(component_id = &*context.id, traces, "the WAL has traces without a decision");
         }
         Ok(TraceBuffer {
             complaints: Complaints::new(context.id.clone()),
@@ -237,7 +237,7 @@ impl TraceBuffer {
     fn mark(&self, marks: &[u8]) -> Option<Staged> {
         let staged = self.journal.stage(&records::of_marks(marks)?);
         if let Err(error) = &staged {
-            tracing::debug!(component_id = &*self.id, %error, "the log does not know which traces are done");
+            tracing::debug!(component_id = &*self.id, %error, "the WAL does not know which traces are done");
         }
         staged.ok()
     }

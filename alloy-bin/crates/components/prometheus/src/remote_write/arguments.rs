@@ -178,7 +178,7 @@ impl Decode for Queue {
     fn decode(body: &mut Body<'_>) -> Self {
         alloy_config::ignore_with_warning(
             body,
-            &[("capacity", "the queue is the log on disk, which max_bytes in the block wal limits")],
+            &[("capacity", "the queue is the WAL on disk, which max_bytes in the block wal limits")],
         );
         let default = Queue::default();
         let queue = Queue {
