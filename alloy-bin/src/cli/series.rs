@@ -24,7 +24,7 @@ pub(super) enum Report {
     /// Prints the number of series and samples, in all and for each target.
     #[command(name = "wal-stats")]
     Wal {
-        /// The folder of a log, or that of a component with one endpoint.
+        /// The folder of a WAL, or that of a component with one endpoint.
         directory: PathBuf,
     },
     /// Prints the number of series of each metric of one target.
@@ -36,7 +36,7 @@ pub(super) enum Report {
         /// The target's label `instance`.
         #[arg(short, long)]
         instance: String,
-        /// The folder of a log, or that of a component with one endpoint.
+        /// The folder of a WAL, or that of a component with one endpoint.
         directory: PathBuf,
     },
     /// Prints the number and the times of the samples of each series.
@@ -45,7 +45,7 @@ pub(super) enum Report {
         /// Show only the series that match, such as up{job=~"node.*"}.
         #[arg(short, long, default_value = "{}")]
         selector: Selector,
-        /// The folder of a log, or that of a component with one endpoint.
+        /// The folder of a WAL, or that of a component with one endpoint.
         directory: PathBuf,
     },
 }
@@ -167,11 +167,11 @@ fn open(directory: &Path) -> anyhow::Result<Inspection> {
         logs.sort();
     }
     match &logs[..] {
-        [] => bail!("there is no log of this agent in {shown}; name STORAGE/prometheus.remote_write.LABEL"),
+        [] => bail!("there is no WAL of this agent in {shown}; name STORAGE/prometheus.remote_write.LABEL"),
         [log] => Inspection::open(log).with_context(|| format!("cannot look at {}", log.display())),
         several => {
             let names: Vec<_> = several.iter().map(|log| log.display().to_string()).collect();
-            bail!("each endpoint has its own log; name one of {}", names.join(", "))
+            bail!("each endpoint has its own WAL; name one of {}", names.join(", "))
         }
     }
 }

@@ -32,7 +32,7 @@ pub struct Flags {
 enum Command {
     /// Prints segments, positions, sizes and consumers. It reads only headers, so it is fast.
     Stats(Place),
-    /// Reads the whole log and checks all checksums. The exit code is 1 if something is damaged.
+    /// Reads the whole WAL and checks all checksums. The exit code is 1 if something is damaged.
     Verify(Place),
     /// Prints records, oldest first.
     Dump(Dump),
@@ -42,7 +42,7 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Place {
-    /// The log's directory.
+    /// The WAL's directory.
     directory: PathBuf,
     /// Print JSON instead of a table.
     #[arg(long)]
@@ -85,7 +85,7 @@ fn open(place: &Place) -> anyhow::Result<Inspection> {
     let shown = place.directory.display();
     let log = Inspection::open(&place.directory).with_context(|| format!("cannot look at {shown}"))?;
     let empty = log.segments.is_empty() && log.cursors == CursorsState::Missing;
-    anyhow::ensure!(!empty, "there is no log in {shown}");
+    anyhow::ensure!(!empty, "there is no WAL in {shown}");
     Ok(log)
 }
 

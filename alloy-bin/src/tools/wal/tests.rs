@@ -116,6 +116,6 @@ fn a_directory_without_a_log_is_an_error_with_its_name() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let line = ["tool", "stats", &directory.path().display().to_string()].map(String::from);
     let error = run(&Line::parse_from(line).flags, &mut Vec::new()).expect_err("empty");
-    assert!(error.to_string().contains("there is no log in"), "{error}");
+    assert!(error.to_string().contains("there is no WAL in"), "{error}");
     assert_eq!(contents(directory.path()).len(), 0, "not even a lock is created");
 }
