@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """`alloy doctor` names each of these faults, with its place and its cause. Each fault has an agent of its own.
 
+Then three healthy members are restarted one after the other, and the doctor finds nothing wrong at any time.
+
 --only=TEXT runs only the faults whose names contain the text.
 """
 
@@ -11,9 +13,11 @@ import subprocess
 import time
 import urllib.request
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from lib import FOLDER, OPTIONS, Agent, fail, main, say, start
+from lib import FOLDER, OPTIONS, Agent, cluster, fail, main, members_agree, say, start
+from lib.received import Writer
 from lib.servers import Quiet, make_certificate, serve
 
 PATIENCE_S = 60
@@ -114,14 +118,19 @@ loki.echo "a" {{ }}""", ("loki.source.syslog.a", "max_message_length"), send_dat
 ]
 
 
-def ask(agent: Agent, fault: Fault) -> str:
-    command = [OPTIONS.alloy, *fault.command.split(), f"--url=http://127.0.0.1:{agent.port}"]
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+def ask(agent: Agent, command: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([OPTIONS.alloy, *command.split(), f"--url=http://127.0.0.1:{agent.port}"], capture_output=True, text=True, check=False)
 
 
 def test() -> None:
     serve(Site, PLAIN)
     serve(Site, TLS, certificate=make_certificate(FOLDER / "site.pem"))
+    check_faults()
+    if OPTIONS.only in "rolling restart":
+        check_rolling_restart()
+
+
+def check_faults() -> None:
     for name, text in (("lines", "at=yesterday\n"), ("targets.json", '[{"targets": ["a:1"'), ("setting", "1")):
         (FOLDER / name).write_text(text)
     waiting = {Agent(f"agent-{number}", fault.config): fault for number, fault in enumerate(FAULTS) if OPTIONS.only in fault.name}
@@ -132,14 +141,49 @@ def test() -> None:
     while waiting and time.monotonic() < deadline:
         time.sleep(2)
         for agent, fault in list(waiting.items()):
-            said = ask(agent, fault)
+            said = ask(agent, fault.command).stdout
             if all(word in said for word in fault.words):
                 say(f"{fault.name}: {' '.join(said.split())[:200]}")
                 waiting.pop(agent)
                 agent.kill()
     if waiting:
-        fail("\n".join(f"{fault.name}: {fault.words} is missing in\n{ask(agent, fault)}" for agent, fault in waiting.items()))
+        fail("\n".join(f"{fault.name}: {fault.words} is missing in\n{ask(agent, fault.command).stdout}" for agent, fault in waiting.items()))
+
+
+def check_rolling_restart() -> None:
+    writer = Writer(*(FOLDER / f"{number}.txt" for number in range(12)))
+    targets = ", ".join(f'{{__address__ = "127.0.0.1:{PLAIN}", instance = "{number}"}}' for number in range(30))
+    agents = cluster(["a", "b", "c"], f"""
+prometheus.scrape "a" {{
+  targets = [{targets}]; scrape_interval = "5s"; scrape_timeout = "5s"; forward_to = [prometheus.remote_write.a.receiver]; clustering {{ enabled = true }}
+}}
+prometheus.remote_write "a" {{ endpoint {{ url = "{SITE}/write" }} }}
+local.file_match "a" {{ path_targets = [{{__path__ = "{FOLDER}/*.txt"}}] }}
+loki.source.file "a" {{ targets = local.file_match.a.targets; forward_to = [loki.write.a.receiver]; clustering {{ enabled = true }} }}
+loki.write "a" {{ endpoint {{ url = "{SITE}/write" }} }}
+""")
+
+    def restart(agent: Agent) -> None:
+        agent.stop()
+        start(agent)
+        members_agree(agents)
+        time.sleep(5)
+
+    start(*agents)
+    members_agree(agents)
+    answers = 0
+    with ThreadPoolExecutor() as pool:
+        for agent, asked in zip(agents, [*agents[1:], agents[0]], strict=True):
+            restarting = pool.submit(restart, agent)
+            while not restarting.done():
+                if (answer := ask(asked, "doctor")).returncode:
+                    fail(f"while {agent.name} was restarted, {asked.name} said:\n{answer.stdout}{answer.stderr}")
+                answers += 1
+                time.sleep(0.1)
+            restarting.result()
+    writer.end()
+    say(f"a rolling restart: nothing was wrong in {answers} answers")
 
 
 if __name__ == "__main__":
-    main(test, "OK: the doctor has named every fault.", only="")
+    main(test, "OK: the doctor has named every fault, and no other.", only="")
