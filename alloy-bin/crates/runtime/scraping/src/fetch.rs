@@ -17,8 +17,10 @@ use alloy_system::memory::{self, Reservation};
 /// The most memory and the most samples of a page that is light work. New series take about 2 µs each, so this is a tenth of a second.
 const LIGHT_BYTES: usize = 64 << 20;
 const LIGHT_SAMPLES: usize = 50_000;
-/// The most samples of a page that costs less than a change of threads is worth.
-const FEW_SAMPLES: usize = 2000;
+/// The size up to which a page is read on any thread of the runtime, which takes some milliseconds. Each further thread costs 2 MiB.
+const SMALL_BYTES: usize = 1 << 20;
+/// The usual ratio of a page's size to its compressed size.
+const GZIP_RATIO: usize = 8;
 /// The memory of a sample beside its labels.
 const SAMPLE_BYTES: usize = 32;
 /// The forms in which the samples of a page are in memory: decoded, and encoded.
@@ -106,11 +108,11 @@ impl Fetched {
             result?
         };
         let mut memory = reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
-        match last_samples {
-            1..=FEW_SAMPLES => memory.stay_on_worker(),
+        if last_samples > LIGHT_SAMPLES {
             // Otherwise the page would be decompressed twice.
-            LIGHT_SAMPLES.. => memory.make_heavy(),
-            _ => {}
+            memory.make_heavy();
+        } else if self.body.len() * if self.is_gzip { GZIP_RATIO } else { 1 } <= SMALL_BYTES {
+            memory.stay_on_worker();
         }
         let result = memory.decode(decode).await.map_err(as_page_error)?;
         Ok((result, memory))
