@@ -17,10 +17,6 @@ use alloy_system::memory::{self, Reservation};
 /// The most memory and the most samples of a page that is light work. New series take about 2 µs each, so this is a tenth of a second.
 const LIGHT_BYTES: usize = 64 << 20;
 const LIGHT_SAMPLES: usize = 50_000;
-/// The size up to which a page is read on any thread of the runtime, which takes some milliseconds. Each further thread costs 2 MiB.
-const SMALL_BYTES: usize = 1 << 20;
-/// The usual ratio of a page's size to its compressed size.
-const GZIP_RATIO: usize = 8;
 /// The memory of a sample beside its labels.
 const SAMPLE_BYTES: usize = 32;
 /// The forms in which the samples of a page are in memory: decoded, and encoded.
@@ -111,8 +107,6 @@ impl Fetched {
         if last_samples > LIGHT_SAMPLES {
             // Otherwise the page would be decompressed twice.
             memory.make_heavy();
-        } else if self.body.len() * if self.is_gzip { GZIP_RATIO } else { 1 } <= SMALL_BYTES {
-            memory.stay_on_worker();
         }
         let result = memory.decode(decode).await.map_err(as_page_error)?;
         Ok((result, memory))
@@ -120,7 +114,10 @@ impl Fetched {
 }
 
 fn reservation(patience: Duration) -> Reservation {
-    memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES)
+    let mut memory = memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES);
+    // A change of threads for each page would take a quarter more memory.
+    memory.stay_on_worker();
+    memory
 }
 
 /// Rewords the error of a page that can never fit, which is written for senders.
