@@ -148,7 +148,7 @@ async fn odd_and_large_heads_are_read() {
         "folded: 1\r\n  2\r\n\t3\r\n".to_owned(),
         "latin-1: \u{e4}\r\n".to_owned(),
         many(150),
-        many(900),
+        many(crate::HEADERS_MAX - 1),
         large(20_000),
         large(900_000),
     ];
