@@ -257,7 +257,8 @@ class Run:
             self.start(f"alloy-{number}")
         fifth, alone = self.start(FIFTH), self.start(ALONE)
         self.wait_for_owners()
-        begin = time.monotonic()
+        # A request comes up to 0.1 s after its slot, and a slot before the first owner is not missed.
+        begin = time.monotonic() + 0.2
         before = self.wait_for_balance()
         # The first pages of a target cost more than the later ones, also on a new owner.
         time.sleep(self.interval)
@@ -276,7 +277,8 @@ class Run:
         self.wait_for_owners()
         self.end_phase("leave", begin, self.wait_for_balance())
 
-        begin = time.monotonic()
+        # The successors repeat the last slots before a kill, so the last second belongs to the next phase.
+        begin = self.phases[-1].end = time.monotonic() - 1
         self.members.pop(0).process.kill()
         self.judge("Seconds until all targets of the killed member have an owner", self.wait_for_owners(), TAKEOVER_S_MAX)
         self.end_phase("kill", begin, self.wait_for_balance())
