@@ -2,11 +2,12 @@
 """Each receiver gets its worst inputs from 32 senders at once. The agent stays below 512 MiB, remains a member, and serves a normal sender.
 
 The agent runs in a control group with that limit, or with the same memory budget if no group can be made. The test also compares the kernel's peak of its
-resident memory with the limit. At the end, the agent scrapes 32 large pages beside a normal one.
+resident memory with the limit.
 The senders of an input have eight sizes, each half of the next, because the largest request that is accepted is worse than one that is refused.
 Before that, the test prints time and memory for a usual request of each receiver, and for one of ten times the size.
 
---only=TEXT runs only the inputs whose names contain the text.
+--only=TEXT runs only the inputs whose names contain the text. With --only=scrapes, the agent scrapes 32 large pages beside a normal one instead. It
+keeps up to ten million series of them outside the budget, which leaves no room for the rest of this test.
 """
 
 import collections
@@ -343,7 +344,7 @@ def send_all(agent: Agent, other: Agent) -> None:
     for worst in WORST:
         if OPTIONS.only in worst.name:
             flood(agent, other, worst)
-    if OPTIONS.only in "scrapes":
+    if OPTIONS.only == "scrapes":
         scrape_large_pages(agent, other)
 
 
