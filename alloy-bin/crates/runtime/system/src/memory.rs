@@ -216,7 +216,7 @@ impl Reservation {
         self.light_bytes = 0;
     }
 
-    /// Keeps light work on the current thread of the runtime, even if no other is free. This is for work of a millisecond
+    /// Keeps light work on the current thread of the runtime, even if no other is free. This is for work
     /// whose pace the agent sets itself.
     pub fn stay_on_worker(&mut self) {
         self.light = Place::Worker;

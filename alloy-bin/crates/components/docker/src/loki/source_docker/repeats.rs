@@ -18,7 +18,7 @@ pub(super) struct Repeats {
     /// The timestamp of each line, and the hash of its first piece.
     recent: VecDeque<(i64, u64)>,
     latest_ns: i64,
-    /// For stdout and stderr: set inside a line of several pieces, and true if that line is a repeat.
+    /// The state of stdout and stderr. Each is set inside a line of several pieces, and true if that line is a repeat.
     begun: [Option<bool>; 2],
 }
 
