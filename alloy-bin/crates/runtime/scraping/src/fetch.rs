@@ -114,10 +114,8 @@ impl Fetched {
 }
 
 fn reservation(patience: Duration) -> Reservation {
-    let mut memory = memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES);
     // A change of threads for each page would take a quarter more memory.
-    memory.stay_on_worker();
-    memory
+    memory::Budget::shared().reservation().with_patience(patience).light_up_to(LIGHT_BYTES)
 }
 
 /// Rewords the error of a page that can never fit, which is written for senders.

@@ -342,8 +342,8 @@ impl TargetScraper {
         Ok((Outcome { error, duration, samples: counts.scraped }, refusal))
     }
 
-    /// Compares the page with the last one. Returns its samples with the markers and the agent's own series, and the number
-    /// of its own samples.
+    /// Compares the page with the last one. Returns a batch with its samples, the markers and the agent's own series, and
+    /// the number of samples that are from the page.
     fn batch(
         &mut self,
         page: Option<Found>,

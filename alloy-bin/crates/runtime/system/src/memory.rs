@@ -205,21 +205,15 @@ impl Reservation {
         self
     }
 
-    /// Sets the size up to which the data is light work.
+    /// Lets the current thread of the runtime handle data up to this size. This is for work whose pace the agent sets itself.
     pub fn light_up_to(mut self, bytes: usize) -> Self {
-        self.light_bytes = bytes;
+        (self.light_bytes, self.light) = (bytes, Place::Worker);
         self
     }
 
     /// Makes the data heavy work, whatever its size. Inside [`Reservation::decode`], the next addition moves the work.
     pub fn make_heavy(&mut self) {
         self.light_bytes = 0;
-    }
-
-    /// Keeps light work on the current thread of the runtime, even if no other is free. This is for work
-    /// whose pace the agent sets itself.
-    pub fn stay_on_worker(&mut self) {
-        self.light = Place::Worker;
     }
 
     /// Makes an empty reservation keep its bytes in `gauge`, too.
