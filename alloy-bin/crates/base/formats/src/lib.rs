@@ -13,7 +13,7 @@
 //! | `remote_write.rs` | sample batch -> piece of a Prometheus remote-write 1.0 request |
 //! | `remote_write_2.rs` | sample batch -> remote-write 2.0 request; joining requests, and converting one to 1.0 |
 //! | `points.rs` | the samples of a remote-write request without their labels, and back |
-//! | `prepared.rs` | a compressed remote-write request whose samples are replaced |
+//! | `prepared.rs` | the series of a remote-write request -> compressed requests with other samples |
 //! | `remote_write_request.rs` | received remote-write request, 1.0 or 2.0 -> sample batches |
 //! | `loki_push.rs` | log batch -> piece of a Loki push request |
 //! | `loki_request.rs` | received Loki push request in protobuf -> streams |
@@ -84,7 +84,10 @@ pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};
 pub use page_item::{Item, LabelPair, PageSink, Series, Statement};
-pub use points::{Changes, pack_points, pack_samples, with_points};
+pub use points::{
+    Changes, pack_difference, pack_points, pack_samples, raw_samples, reference_samples, unpack_difference,
+    with_points,
+};
 pub use prepared::{PreparedRequest, SimilarRequests};
 pub use protobuf::{delimited, put_bytes, put_varint, zigzag};
 pub use remote_write::{REMOTE_WRITE_HEADERS, RemoteWriteEncoder, Sends};

@@ -1,5 +1,6 @@
 //! The points of a remote-write request: the times and values of its samples, without the labels.
-//! The log stores only these for series that an earlier record has.
+//! The WAL stores only these for series that an earlier record has, or their difference from the points of that
+//! record (`points/difference.rs`).
 //!
 //! ```text
 //! points: number of samples | times | values | changes, if there are any (`points/changes.rs`)
@@ -14,10 +15,14 @@
 //! eight bytes, and half as long as copying the labels.
 
 mod changes;
+mod difference;
 
 use bytes::Bytes;
 
 pub use self::changes::Changes;
+pub(crate) use self::changes::Extras;
+pub use self::difference::{pack_difference, reference_samples, unpack_difference};
+use crate::PreparedRequest;
 use crate::protobuf::{put_varint, zigzag};
 use crate::wire::{unzigzag, varint};
 
@@ -32,6 +37,18 @@ const VALUE: u8 = 0x80;
 const DIFFERENCE: u8 = 0x40;
 /// The longest run of equal values in one byte.
 const RUN_MAX: u8 = 0x80;
+/// The first of the nine bytes of a value that has all its bits.
+const RAW: u8 = VALUE | BITS << 3 | 7;
+const RAW_BYTES: usize = 9;
+
+/// The samples of a request, unpacked.
+pub(crate) struct Samples<'a> {
+    pub(crate) points: Vec<(i64, f64)>,
+    /// See [`Changes::ended`].
+    pub(crate) ended: Vec<u32>,
+    /// The packed histograms and exemplars.
+    pub(crate) extras: &'a [u8],
+}
 
 /// Packs the points of samples: milliseconds since the Unix epoch, and values.
 pub fn pack_points(points: &[(i64, f64)]) -> Vec<u8> {
@@ -45,6 +62,21 @@ pub fn pack_points(points: &[(i64, f64)]) -> Vec<u8> {
 /// Packs the points of samples, and their differences from the samples of an earlier request.
 pub fn pack_samples(points: &[(i64, f64)], changes: &Changes<'_>) -> Vec<u8> {
     let mut packed = pack_points(points);
+    changes.put(&mut packed, points);
+    packed
+}
+
+/// Does the same as [`pack_samples`], but writes all bits of each value. This is faster, and the result is meant for
+/// [`pack_difference`].
+pub fn raw_samples(points: &[(i64, f64)], changes: &Changes<'_>) -> Vec<u8> {
+    let mut packed = Vec::with_capacity(32 + points.len() * RAW_BYTES);
+    put_varint(&mut packed, points.len() as u64);
+    put_times(&mut packed, points);
+    let start = packed.len();
+    packed.resize(start + points.len() * RAW_BYTES, RAW);
+    for (bytes, (_, value)) in packed[start..].as_chunks_mut::<RAW_BYTES>().0.iter_mut().zip(points) {
+        bytes[1..].copy_from_slice(&value.to_le_bytes());
+    }
     changes.put(&mut packed, points);
     packed
 }
@@ -101,7 +133,9 @@ fn put_value(packed: &mut Vec<u8>, before: f64, value: f64) {
 fn put_number(packed: &mut Vec<u8>, kind: u8, number: u64) {
     let length = (64 - (number | 1).leading_zeros() as usize).div_ceil(8);
     packed.push(VALUE | kind | (length - 1) as u8);
-    packed.extend_from_slice(&number.to_le_bytes()[..length]);
+    // Copying a fixed length is faster.
+    packed.extend_from_slice(&number.to_le_bytes());
+    packed.truncate(packed.len() - (8 - length));
 }
 
 /// Returns the value times the scale as the nearest whole number; `None` if it is too large. Reader
@@ -112,8 +146,31 @@ fn whole(value: f64, scale: f64) -> Option<i64> {
     (scaled.abs() < WHOLE_MAX).then(|| (scaled + 0.5f64.copysign(scaled)) as i64)
 }
 
-/// Reads packed points from the beginning of `rest`; `None` if they are damaged.
-fn take_points(rest: &mut &[u8]) -> Option<Vec<(i64, f64)>> {
+impl<'a> Samples<'a> {
+    /// Reads packed samples; `None` if they are damaged.
+    pub(crate) fn unpack(packed: &'a [u8]) -> Option<Self> {
+        Samples::read(packed, |points, rest| {
+            take_raw_values(points, rest).or_else(|| take_values(points, rest))
+        })
+    }
+
+    /// Reads the result of [`raw_samples`].
+    fn read_raw(packed: &'a [u8]) -> Option<Self> {
+        Samples::read(packed, take_raw_values)
+    }
+
+    fn read(
+        mut rest: &'a [u8],
+        values: impl Fn(&mut [(i64, f64)], &mut &[u8]) -> Option<()>,
+    ) -> Option<Self> {
+        let mut points = take_times(&mut rest)?;
+        values(&mut points, &mut rest)?;
+        Some(Samples { points, ended: changes::take_ended(&mut rest)?, extras: rest })
+    }
+}
+
+/// Reads the number of samples and their times. Returns points with the value 0.
+fn take_times(rest: &mut &[u8]) -> Option<Vec<(i64, f64)>> {
     let count = usize::try_from(varint(rest).ok()?).ok()?;
     // A byte holds at most one run of values, so damaged bytes cannot ask for much memory.
     if count > rest.len().saturating_mul(RUN_MAX.into()) {
@@ -129,10 +186,23 @@ fn take_points(rest: &mut &[u8]) -> Option<Vec<(i64, f64)>> {
         }
         points.resize(points.len() + run, (time, 0.0));
     }
+    Some(points)
+}
+
+/// Reads the values if each has all its bits. Otherwise `rest` stays as it is.
+fn take_raw_values(points: &mut [(i64, f64)], rest: &mut &[u8]) -> Option<()> {
+    let (values, behind) = rest.split_at_checked(points.len() * RAW_BYTES)?;
+    for (point, [kind, bits @ ..]) in points.iter_mut().zip(values.as_chunks::<RAW_BYTES>().0) {
+        point.1 = (*kind == RAW).then(|| f64::from_le_bytes(*bits))?;
+    }
+    *rest = behind;
+    Some(())
+}
+
+fn take_values(points: &mut [(i64, f64)], rest: &mut &[u8]) -> Option<()> {
     let (mut next, mut value) = (0, 0f64);
-    while next < count {
-        let (&kind, behind) = rest.split_first()?;
-        *rest = behind;
+    while next < points.len() {
+        let kind = *rest.split_off_first()?;
         let mut run = 1;
         if kind & VALUE == 0 {
             run = usize::from(kind) + 1;
@@ -142,15 +212,17 @@ fn take_points(rest: &mut &[u8]) -> Option<Vec<(i64, f64)>> {
         points.get_mut(next..next + run)?.iter_mut().for_each(|point| point.1 = value);
         next += run;
     }
-    Some(points)
+    Some(())
 }
 
+#[inline]
 fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
-    let (bytes, behind) = rest.split_at_checked(usize::from(kind & 7) + 1)?;
-    *rest = behind;
-    let mut number = [0; 8];
-    number[..bytes.len()].copy_from_slice(bytes);
-    let number = u64::from_le_bytes(number);
+    let length = usize::from(kind & 7) + 1;
+    let number = match rest.first_chunk() {
+        Some(bytes) => u64::from_le_bytes(*bytes) & u64::MAX >> (64 - 8 * length),
+        None => rest.get(..length)?.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte)),
+    };
+    *rest = &rest[length..];
     let Some(scale) = SCALES.get(usize::from(kind >> 3 & 7)) else { return Some(f64::from_bits(number)) };
     let base = if kind & DIFFERENCE == 0 { 0 } else { whole(before, *scale)? };
     Some(base.checked_add(unzigzag(number))? as f64 / scale)
@@ -158,9 +230,8 @@ fn take_value(kind: u8, before: f64, rest: &mut &[u8]) -> Option<f64> {
 
 /// Returns a compressed request (1.0 or 2.0) with the series of `body`, and with these packed samples instead of its own
 /// samples, histograms and exemplars. Returns `None` if one of them is damaged, or if they have different numbers of samples.
-pub fn with_points(body: &[u8], mut packed: &[u8]) -> Option<Bytes> {
-    let points = take_points(&mut packed)?;
-    changes::apply(body, &points, packed)
+pub fn with_points(body: &[u8], packed: &[u8]) -> Option<Bytes> {
+    PreparedRequest::new(body)?.with_samples(packed)
 }
 
 #[cfg(test)]
@@ -168,11 +239,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::telemetry::{Labels, Metadata, MetricType, STALE_NAN, SampleBatch};
-    use crate::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, decompress};
+    use crate::telemetry::{Labels, STALE_NAN, SampleBatch};
+    use crate::{RemoteWriteEncoder, compress};
 
-    fn unpack_points(mut packed: &[u8]) -> Option<Vec<(i64, f64)>> {
-        take_points(&mut packed).filter(|_| packed.is_empty())
+    fn unpack_points(packed: &[u8]) -> Option<Vec<(i64, f64)>> {
+        Samples::unpack(packed).map(|samples| samples.points)
     }
 
     fn check(points: &[(i64, f64)], most_bytes: usize) {
@@ -181,6 +252,8 @@ mod tests {
             points.iter().map(|(time, value)| (*time, value.to_bits())).collect()
         };
         assert_eq!(bits(&unpack_points(&packed).expect("it is whole")), bits(points));
+        let raw = raw_samples(points, &Changes::default());
+        assert_eq!(bits(&unpack_points(&raw).expect("it is whole")), bits(points));
         assert!(packed.len() <= most_bytes, "{} bytes for {points:?}", packed.len());
         for cut in 0..packed.len() {
             assert!(unpack_points(&packed[..cut]).is_none(), "cut at {cut}");
@@ -213,38 +286,10 @@ mod tests {
         for (number, (timestamp_ms, value)) in points.iter().enumerate() {
             batch.push([("__name__", "a_total"), ("n", &number.to_string())], *timestamp_ms, *value);
         }
-        let (family, help, unit) = ("a".to_owned(), "h".to_owned(), String::new());
-        batch.add_metadata(Metadata { family, help, unit, metric_type: MetricType::Counter });
         batch
     }
 
     proptest! {
-        #[test]
-        fn a_request_with_other_points_is_what_the_encoder_makes_of_them(
-            points in prop::collection::vec(((any::<i64>(), any::<f64>()), (0i64..5, prop_oneof![
-                any::<f64>(), any::<i32>().prop_map(f64::from), any::<i32>().prop_map(|value| f64::from(value) / 1e3),
-            ])), 0..20)
-        ) {
-            let (first, second): (Vec<_>, Vec<_>) = points.into_iter().unzip();
-            let external = Labels::new([("z", "1")]);
-            let plain = |version: u8, points: &[(i64, f64)]| {
-                let (batch, mut plain) = (batch(points), Vec::new());
-                if version == 1 {
-                    RemoteWriteEncoder::new(&external).encode(batch.iter(), &mut plain);
-                } else {
-                    let encoder = RemoteWrite2Encoder::new(&external, Sends::default());
-                    encoder.encode(batch.iter(), batch.metadata(), &mut plain);
-                }
-                plain
-            };
-            for version in [1, 2] {
-                let changed = with_points(&compress(&plain(version, &first)), &pack_points(&second));
-                prop_assert_eq!(decompress(&changed.expect("as many")).expect("whole"), plain(version, &second));
-            }
-            let more = [second.as_slice(), &[(0, 0.0)]].concat();
-            prop_assert!(with_points(&compress(&plain(1, &first)), &pack_points(&more)).is_none());
-        }
-
         #[test]
         fn damaged_points_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             unpack_points(&bytes);

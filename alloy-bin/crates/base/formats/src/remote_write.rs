@@ -142,11 +142,8 @@ impl RemoteWriteEncoder {
                 }
                 None => put_sample(out, sample),
             }
-            let exemplars = sample.extras.filter(|_| self.sends.exemplars);
-            for exemplar in exemplars.iter().flat_map(|extras| &extras.exemplars) {
-                put_message(out, SERIES_EXEMPLARS, 64, |out| {
-                    put_exemplar(out, exemplar, sample.timestamp_ms)
-                });
+            if let Some(extras) = sample.extras.filter(|_| self.sends.exemplars) {
+                put_exemplars(out, &extras.exemplars, sample.timestamp_ms);
             }
         });
         true
@@ -157,9 +154,7 @@ impl RemoteWriteEncoder {
         for (labels, exemplars) in series.iter().filter(|_| self.sends.exemplars) {
             put_message(piece, REQUEST_TIMESERIES, 512, |out| {
                 self.put_labels(out, labels.as_ref());
-                for exemplar in exemplars {
-                    put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, 0));
-                }
+                put_exemplars(out, exemplars, 0);
             });
         }
     }
@@ -220,7 +215,14 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     put_bytes(out, LABEL_VALUE, value);
 }
 
-pub(super) fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64) {
+/// Writes the exemplars of a sample as fields of its series.
+pub(super) fn put_exemplars(out: &mut Vec<u8>, exemplars: &[Exemplar], sample_ms: i64) {
+    for exemplar in exemplars {
+        put_message(out, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, sample_ms));
+    }
+}
+
+fn put_exemplar(out: &mut Vec<u8>, exemplar: &Exemplar, sample_ms: i64) {
     for (name, value) in exemplar.labels.as_ref().iter_bytes() {
         put_label(out, name, value);
     }

@@ -16,7 +16,7 @@ use crate::proto::write_v2::{exemplar, metadata, request, time_series};
 use crate::protobuf::tag::{delimited, fixed64, varint};
 use crate::telemetry::{Exemplar, Labels, LabelsRef, Metadata, MetricType, Sample};
 pub use join::{is_remote_write_2, join_remote_write_2, older_remote_write};
-use symbols::Symbols;
+pub(crate) use symbols::Symbols;
 
 const REQUEST_TIMESERIES: u8 = delimited(request::TIMESERIES);
 const SERIES_LABELS: u8 = delimited(time_series::LABELS_REFS);

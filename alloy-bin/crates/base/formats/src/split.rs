@@ -5,7 +5,6 @@ use bytes::Bytes;
 use super::protobuf::put_bytes;
 use super::snappy::{compress, decompress};
 use super::wire::Fields;
-use crate::is_remote_write_2;
 use crate::proto::write_v1::{time_series, write_request};
 use crate::proto::{loki, write_v2};
 use crate::protobuf::tag::delimited;
@@ -56,11 +55,6 @@ pub fn split(block: &[u8]) -> Option<[Part; 2]> {
             half.iter().map(|element| items(element.number, element.content().unwrap_or_default())).sum();
         Part { body: compress(&plain).into(), items }
     }))
-}
-
-/// Returns the number of the field with the series of a compressed remote-write request, 1.0 or 2.0.
-pub(super) fn series_field(block: &[u8]) -> u64 {
-    if is_remote_write_2(block) { write_v2::request::TIMESERIES } else { write_request::TIMESERIES }
 }
 
 /// Splits a series of remote-write 1.0 or a stream. Both halves get its labels; fields that are

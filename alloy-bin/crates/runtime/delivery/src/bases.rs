@@ -1,6 +1,8 @@
 //! The records whose series later records have too. A later record holds only its points, and refers
 //! to the earlier one, its *base*.
 //!
+//! A base also holds its samples as a *reference*, and later records only their difference from it.
+//!
 //! A base is used only when the next record with its series is complete too. That record is its *copy*: it takes the
 //! place of a damaged base (`copies.rs`), so that damage costs only the samples of the damaged record.
 //!
@@ -19,6 +21,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use alloy_formats::reference_samples;
 use alloy_wal::{ConsumerId, Position};
 use bytes::Bytes;
 
@@ -47,8 +50,8 @@ pub(super) const AGE_PART: u64 = 8;
 /// Number of bytes by which the log grows after it was opened before records refer to others. Until then
 /// an agent discovers its targets, and their labels change. Tests begin at once.
 pub(super) const COMPLETE_BYTES: u64 = if cfg!(test) { 0 } else { 16 << 20 };
-/// Maximum number of bases, and of fingerprints that were seen once. A base takes about 80 bytes of
-/// memory. A million series are some 3,000 bases, or 40,000 if each target has only 25 series.
+/// Maximum number of bases, and of fingerprints that were seen once. A base takes about 100 bytes of
+/// memory, and its reference 1 to 5 for each series. A million series are some 3,000 bases, or 40,000 if each target has only 25 series.
 const BASES_MAX: usize = 200_000;
 /// Maximum number of records that may still become bases although their series came only once.
 const FIRST_MAX: usize = 10_000;
@@ -71,6 +74,13 @@ pub(super) struct Limits {
     pub(super) complete_bytes: u64,
 }
 
+/// The relation of a new record to a base.
+pub(super) struct Link {
+    pub(super) refers: Refers,
+    /// The reference of the base, or the record's own if it may become a base.
+    pub(super) reference: Option<Bytes>,
+}
+
 #[derive(Default)]
 pub(super) struct State {
     known: HashMap<u128, Base>,
@@ -84,6 +94,8 @@ pub(super) struct State {
     /// The bytes of all records since the start, and the value at which the limits are checked again.
     log_bytes: u64,
     next_check: u64,
+    /// True if the log has grown by [`COMPLETE_BYTES`].
+    makes_bases: bool,
     /// No base has a lower position.
     floor: Position,
     /// The round in which records were staged last. If another one has begun, bases may have been
@@ -99,6 +111,7 @@ pub(super) struct State {
 struct Base {
     position: Position,
     copy: Option<Position>,
+    reference: Option<Bytes>,
     bytes: u64,
     /// The number of series that the base and its copy both have. Later records lack the series that have ended.
     items: u32,
@@ -131,6 +144,7 @@ impl State {
             self.bodies.retain(|(position, _)| *position < next);
             self.bodies_bytes = self.bodies.iter().map(|(_, body)| body.len()).sum();
         }
+        self.makes_bases = self.log_bytes >= limits.complete_bytes;
         if self.log_bytes >= self.next_check {
             let window = self.window(limits);
             let log_bytes = self.log_bytes;
@@ -155,8 +169,11 @@ impl State {
     }
 
     /// Returns what a record with this piece refers to, if it gets this position.
-    pub(super) fn refers(&self, piece: &Piece, position: Position, limits: Limits, now_ms: u64) -> Refers {
-        let Some(series) = &piece.series else { return Refers::Floor(self.floor) };
+    pub(super) fn link(&self, piece: &Piece, position: Position, limits: Limits, now_ms: u64) -> Link {
+        let floor = Refers::Floor(self.floor);
+        let Some(series) = piece.series.as_ref().filter(|_| self.makes_bases) else {
+            return Link { refers: floor, reference: None };
+        };
         let window = self.window(limits);
         // IMPORTANT: records below the floor may have been freed.
         let first = || self.first.get(&series.fingerprint).filter(|first| first.position >= self.floor);
@@ -164,24 +181,30 @@ impl State {
             piece.items <= base.items
                 && base.is_usable(series.fingerprint, window, self.log_bytes, limits.age_ms, now_ms)
         });
-        let refers = base.and_then(|base| match base.copy {
-            Some(_) => Some(Refers::Base(base.position)),
-            None => u16::try_from(position - base.position).ok().map(Refers::CopyOf),
+        let link = base.and_then(|base| {
+            let refers = match base.copy {
+                Some(_) => Refers::Base(base.position),
+                None => Refers::CopyOf(u16::try_from(position - base.position).ok()?),
+            };
+            Some(Link { refers, reference: base.reference.clone() })
         });
-        refers.unwrap_or(Refers::Floor(self.floor))
+        link.unwrap_or_else(|| {
+            let reference = reference_samples(&series.points).map(|packed| Bytes::copy_from_slice(&packed));
+            Link { refers: floor, reference }
+        })
     }
 
     /// Notes that the piece is staged as a record of this size.
     pub(super) fn staged(
         &mut self,
         piece: &Piece,
-        refers: Refers,
+        Link { refers, reference }: Link,
         position: Position,
         bytes: u64,
-        (limits, now_ms): (Limits, u64),
+        now_ms: u64,
     ) {
         self.log_bytes += bytes;
-        let Some(series) = piece.series.as_ref().filter(|_| self.log_bytes > limits.complete_bytes) else {
+        let Some(series) = piece.series.as_ref().filter(|_| self.makes_bases) else {
             return;
         };
         if let Some(first) =
@@ -208,7 +231,16 @@ impl State {
             return;
         }
         let (items, log_bytes) = (piece.items, self.log_bytes);
-        let base = Base { position, copy: None, bytes, items, log_bytes, stamp_ms: now_ms, used: log_bytes };
+        let base = Base {
+            position,
+            copy: None,
+            reference,
+            bytes,
+            items,
+            log_bytes,
+            stamp_ms: now_ms,
+            used: log_bytes,
+        };
         if self.known.contains_key(&series.fingerprint) || self.seen.remove(&series.fingerprint) {
             return self.add(series.fingerprint, base);
         }
@@ -337,8 +369,9 @@ mod tests {
         now_ms: u64,
     ) -> Refers {
         state.begin(position, round, limits, now_ms);
-        let refers = state.refers(piece, position, limits, now_ms);
-        state.staged(piece, refers, position, 10_000, (limits, now_ms));
+        let link = state.link(piece, position, limits, now_ms);
+        let refers = link.refers;
+        state.staged(piece, link, position, 10_000, now_ms);
         refers
     }
 

@@ -10,9 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::logs::Logs;
 use super::parcel::Parcel;
-use super::record::Refers;
 use super::sender::Sender;
-use super::{Clear, Piece, Series};
+use super::{Clear, Piece};
 use alloy_formats::telemetry::random;
 use alloy_ownership::{Destination, REQUEST_BYTES_MAX, Relay};
 
@@ -148,10 +147,7 @@ impl<'a> Transfer<'a> {
                 self.read.push_front(record);
                 break;
             }
-            let Some(mut piece) = endpoint_log.piece(&record).await else { continue };
-            if let Some((points, Refers::Base(base))) = Piece::decode(&record.payload) {
-                piece.series = Some(Series { fingerprint: base.into(), points: points.body });
-            }
+            let Some(piece) = endpoint_log.piece_with_series(&record).await else { continue };
             if self.is_read_again(&piece).await {
                 self.log.finish(record.position, &piece);
                 continue;

@@ -5,7 +5,7 @@
 //! record: | stamp ms (u64) | base (u64) | points | the record with its body (`record.rs`) |
 //! ```
 //! Texts, points and records begin with their length (u32). A record that refers to a base in the log has its points
-//! and the position of the base, so that it takes as little space in the other member's log.
+//! and the position of the base, so that the other member stores its labels once, too.
 
 use std::sync::Arc;
 

@@ -16,19 +16,26 @@
 //! In logs whose records refer to others (`bases.rs`), a position u64 stands before the body. Version 3
 //! has a body and the position of the floor. Version 4 has the position of a base, and instead of the
 //! body the points for its series. The copy of a base has version 1, and in place of the origin's
-//! length its distance to the base. Agents that do not know copies ignore that field.
+//! length its distance to the base.
+//!
+//! Version 5 is a base like version 3, and version 7 its copy. Both end with the base's samples as a *reference*, and with
+//! the length u32 of that. Version 6 is like version 4, but has only the difference of its points from the reference.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
 use alloy_formats::telemetry::Origin;
+use alloy_formats::{pack_difference, unpack_difference};
 use alloy_wal::Position;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_ORIGIN: u8 = 2;
 const VERSION_WITH_FLOOR: u8 = 3;
 const VERSION_WITH_BASE: u8 = 4;
+const VERSION_WITH_REFERENCE: u8 = 5;
+const VERSION_WITH_DIFFERENCE: u8 = 6;
+const VERSION_OF_COPY_WITH_REFERENCE: u8 = 7;
 const HEADER_BYTES: usize = 24;
 /// The largest distance between a base and its copy, in records.
 pub(super) const COPY_DISTANCE_MAX: u64 = u16::MAX as u64;
@@ -58,7 +65,8 @@ pub struct Piece {
 pub struct Series {
     /// A hash of the labels. Pieces that differ only in their points have the same one.
     pub fingerprint: u128,
-    /// The points, for [`Form::with_points`](crate::Form::with_points).
+    /// The points, for [`Form::with_points`](crate::Form::with_points). Of [`alloy_formats::raw_samples`], the log stores only
+    /// the difference from earlier ones.
     pub points: Bytes,
 }
 
@@ -81,6 +89,11 @@ impl Piece {
 
     /// Encodes the piece as a record.
     pub(super) fn encode(&self, refers: Refers) -> Vec<u8> {
+        self.encode_with(refers, None)
+    }
+
+    /// Encodes a base, its copy, or a record that refers to it. `reference` is that of the base.
+    pub(super) fn encode_with(&self, refers: Refers, reference: Option<&[u8]>) -> Vec<u8> {
         let tenant = self.tenant.as_deref().unwrap_or_default().as_bytes();
         debug_assert!(tenant.len() <= Piece::TENANT_BYTES_MAX);
         let origin = self.origin.as_ref().map(encode_origin).unwrap_or_default();
@@ -88,17 +101,25 @@ impl Piece {
             Refers::CopyOf(distance) if origin.is_empty() => distance,
             _ => origin.len() as u16,
         };
-        let (version, position) = match refers {
-            Refers::Nothing | Refers::CopyOf(_) if origin.is_empty() => (VERSION, None),
-            Refers::Nothing | Refers::CopyOf(_) => (VERSION_WITH_ORIGIN, None),
-            Refers::Floor(position) => (VERSION_WITH_FLOOR, Some(position)),
-            Refers::Base(position) => (VERSION_WITH_BASE, Some(position)),
+        let points = self.series.as_ref().map_or(&self.body, |series| &series.points);
+        let difference = reference.filter(|_| matches!(refers, Refers::Base(_)));
+        let difference = difference.and_then(|reference| pack_difference(reference, points));
+        let (version, position, body) = match (refers, reference) {
+            (Refers::CopyOf(_), Some(_)) if origin.is_empty() => {
+                (VERSION_OF_COPY_WITH_REFERENCE, None, &*self.body)
+            }
+            (Refers::Nothing | Refers::CopyOf(_), _) if origin.is_empty() => (VERSION, None, &*self.body),
+            (Refers::Nothing | Refers::CopyOf(_), _) => (VERSION_WITH_ORIGIN, None, &*self.body),
+            (Refers::Floor(position), None) => (VERSION_WITH_FLOOR, Some(position), &*self.body),
+            (Refers::Floor(position), Some(_)) => (VERSION_WITH_REFERENCE, Some(position), &*self.body),
+            (Refers::Base(position), _) => match &difference {
+                Some(difference) => (VERSION_WITH_DIFFERENCE, Some(position), difference.as_slice()),
+                None => (VERSION_WITH_BASE, Some(position), &**points),
+            },
         };
-        let body = match (&self.series, refers) {
-            (Some(series), Refers::Base(_)) => &series.points,
-            _ => &self.body,
-        };
-        let mut record = Vec::with_capacity(HEADER_BYTES + 8 + tenant.len() + origin.len() + body.len());
+        let reference = reference.filter(|_| has_reference(version));
+        let bytes = tenant.len() + origin.len() + body.len() + reference.map_or(0, <[u8]>::len);
+        let mut record = Vec::with_capacity(HEADER_BYTES + 8 + bytes + 4);
         record.extend_from_slice(&[version, tenant.len() as u8]);
         record.extend_from_slice(&length_or_distance.to_le_bytes());
         record.extend_from_slice(&self.items.to_le_bytes());
@@ -108,25 +129,30 @@ impl Piece {
         record.extend_from_slice(&origin);
         record.extend(position.iter().flat_map(|position| position.to_le_bytes()));
         record.extend_from_slice(body);
+        if let Some(reference) = reference {
+            record.extend_from_slice(reference);
+            record.extend_from_slice(&(reference.len() as u32).to_le_bytes());
+        }
         record
     }
 
-    /// Decodes a record without copying the body. If it refers to a base, the points stand in place of
+    /// Decodes a record without copying the body. If it refers to a base, the points or their difference stand in place of
     /// the body. `None`: the record was not written by this version.
     pub(super) fn decode(record: &Bytes) -> Option<(Piece, Refers)> {
+        let record = &record.slice(..split_reference(record)?.0.len());
         let header = record.get(..HEADER_BYTES)?;
         let origin_at = HEADER_BYTES + usize::from(header[1]);
         let origin_end = match header[0] {
-            VERSION => origin_at,
-            VERSION_WITH_ORIGIN..=VERSION_WITH_BASE => {
+            VERSION | VERSION_OF_COPY_WITH_REFERENCE => origin_at,
+            VERSION_WITH_ORIGIN..=VERSION_WITH_DIFFERENCE => {
                 origin_at + usize::from(u16::from_le_bytes([header[2], header[3]]))
             }
             _ => return None,
         };
         let position = || record.get(origin_end..)?.first_chunk().copied().map(Position::from_le_bytes);
         let (refers, body_at) = match header[0] {
-            VERSION_WITH_FLOOR => (Refers::Floor(position()?), origin_end + 8),
-            VERSION_WITH_BASE => (Refers::Base(position()?), origin_end + 8),
+            VERSION_WITH_FLOOR | VERSION_WITH_REFERENCE => (Refers::Floor(position()?), origin_end + 8),
+            VERSION_WITH_BASE | VERSION_WITH_DIFFERENCE => (Refers::Base(position()?), origin_end + 8),
             _ => (copy_distance(header).map_or(Refers::Nothing, Refers::CopyOf), origin_end),
         };
         let tenant = std::str::from_utf8(record.get(HEADER_BYTES..origin_at)?).ok()?;
@@ -164,13 +190,36 @@ pub(super) fn flow(record: &[u8]) -> Option<Flow> {
     Some(Flow { lane, tenant: (!tenant.is_empty()).then(|| tenant.into()) })
 }
 
+/// Returns the body of the record `base`, and the points that `record` has for its series. A copy can stand for the base.
+/// `None`: one of them is damaged.
+pub(super) fn body_and_points(base: &Bytes, record: &Bytes) -> Option<(Bytes, Bytes)> {
+    let (body, points) = (Piece::decode(base)?.0.body, Piece::decode(record)?.0.body);
+    if record[0] != VERSION_WITH_DIFFERENCE {
+        return Some((body, points));
+    }
+    Some((body, unpack_difference(split_reference(base)?.1, &points)?.into()))
+}
+
+fn has_reference(version: u8) -> bool {
+    [VERSION_WITH_REFERENCE, VERSION_OF_COPY_WITH_REFERENCE].contains(&version)
+}
+
+/// Returns the record without its reference, and the reference, which may be empty.
+fn split_reference(record: &[u8]) -> Option<(&[u8], &[u8])> {
+    if !has_reference(*record.first()?) {
+        return Some((record, &[]));
+    }
+    let (rest, length) = record.split_last_chunk()?;
+    Some(rest.split_at(rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?))
+}
+
 /// Returns the position of the base if the record at `position` is a copy.
 pub(super) fn base_of_copy(record: &[u8], position: Position) -> Option<Position> {
     position.checked_sub(copy_distance(record)?.into())
 }
 
 fn copy_distance(record: &[u8]) -> Option<u16> {
-    let [VERSION, _, low, high, ..] = *record else { return None };
+    let [VERSION | VERSION_OF_COPY_WITH_REFERENCE, _, low, high, ..] = *record else { return None };
     Some(u16::from_le_bytes([low, high])).filter(|distance| *distance > 0)
 }
 
@@ -203,6 +252,7 @@ fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloy_formats::{Changes, hex, pack_samples, raw_samples, reference_samples};
 
     #[test]
     fn a_piece_comes_back_and_a_stranger_does_not() {
@@ -252,5 +302,35 @@ mod tests {
             }
         }
         assert!(Piece::decode(&Bytes::from_static(&[9; 40])).is_none());
+    }
+
+    /// The bytes are those that this version has written. Later versions must still read them.
+    #[test]
+    fn a_difference_is_read_with_its_base_or_the_copy() {
+        let points = |time: i64, second: f64| [(time, 70_000.0), (time, second), (time, second)];
+        let piece = |points: &[(i64, f64)], changes: &Changes<'_>, body: &'static str| {
+            let series = Some(Series { fingerprint: 1, points: raw_samples(points, changes).into() });
+            Piece { lane: 2, items: 3, newest_ms: 4, tenant: None, origin: None, series, body: body.into() }
+        };
+        let (first, ended) =
+            (piece(&[&points(5, 0.5)[..], &[(5, 9.0)]].concat(), &Changes::default(), "base"), [3]);
+        let reference = reference_samples(&first.series.as_ref().unwrap().points).unwrap();
+        let changes = Changes { ended: &ended, extras: Vec::new() };
+        let later = piece(&points(6, 0.75), &changes, "copy");
+        let records = [(&first, Refers::Floor(1)), (&later, Refers::CopyOf(9)), (&later, Refers::Base(1))];
+        let [base, copy, difference] = records.map(|(piece, refers)| {
+            let record = Bytes::from(piece.encode_with(refers, Some(&reference)));
+            assert_eq!(Piece::decode(&record).expect("same version").1, refers);
+            record
+        });
+        let (header, stored) =
+            ("0300000002000000000000000400000000000000", "040a0482e02202880a00c0100c000000");
+        assert_eq!(hex(&base), format!("05000000{header}010000000000000062617365{stored}"));
+        assert_eq!(hex(&copy), format!("07000900{header}636f7079{stored}"));
+        assert_eq!(hex(&difference), format!("06000000{header}0100000000000000030c0300d032400103"));
+        let expected = Bytes::from(pack_samples(&points(6, 0.75), &changes));
+        assert_eq!(body_and_points(&base, &difference), Some(("base".into(), expected.clone())));
+        assert_eq!(body_and_points(&copy, &difference), Some(("copy".into(), expected)));
+        assert_eq!(base_of_copy(&copy, 10), Some(1));
     }
 }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use alloy_wal::{Inspection, Item, Position, SegmentState};
 use bytes::Bytes;
 
-use super::record::Refers;
+use super::record::{Refers, body_and_points};
 use super::{Piece, WithPoints};
 
 /// The most bytes of records that are kept because later ones may refer to them. The bases of a million series take
@@ -36,12 +36,13 @@ pub fn read_bodies(
                 {
                     bases_bytes -= oldest.remove().len();
                 }
-                bases_bytes += piece.body.len();
+                bases_bytes += record.payload.len();
                 // A slice would keep the whole segment in memory.
-                bases.insert(record.position, Bytes::copy_from_slice(&piece.body));
+                bases.insert(record.position, Bytes::copy_from_slice(&record.payload));
             }
-            Some((piece, Refers::Base(base))) => {
-                match bases.get(&base).and_then(|base| with_points(base, &piece.body)) {
+            Some((_, Refers::Base(base))) => {
+                let parts = bases.get(&base).and_then(|base| body_and_points(base, &record.payload));
+                match parts.and_then(|(body, points)| with_points(&body, &points)) {
                     Some(body) => visit(&body),
                     None => unreadable += 1,
                 }

@@ -9,17 +9,15 @@
 //! The places of ended series are those in the first request, in the order in which the series ended. So the changes fit
 //! every request in between: one with `n` series less than the first lacks the first `n` of the list.
 
-use bytes::Bytes;
+use std::ops::Range;
 
+use super::Samples;
 use crate::proto::{write_v1, write_v2};
 use crate::protobuf::tag::delimited;
 use crate::protobuf::{put_bytes, put_message, put_varint};
-use crate::remote_write::{
-    SERIES_EXEMPLARS, SERIES_HISTOGRAMS, histogram, labels_len, put_exemplar, put_point,
-};
+use crate::remote_write::{SERIES_HISTOGRAMS, histogram, put_exemplars};
 use crate::telemetry::{Exemplar, NativeHistogram};
 use crate::wire::{Fields, delimited_message, pair, varint};
-use crate::{compress, decompress, is_remote_write_2};
 
 /// The differences between the samples of a request and those of the first request with their series.
 #[derive(Debug, Default)]
@@ -35,8 +33,7 @@ impl Changes<'_> {
         if self.ended.is_empty() && self.extras.is_empty() {
             return;
         }
-        put_varint(packed, self.ended.len() as u64);
-        self.ended.iter().for_each(|place| put_varint(packed, (*place).into()));
+        put_ended(packed, self.ended);
         let mut fields = Vec::new();
         for (index, native, exemplars) in &self.extras {
             let time_ms = points[*index].0;
@@ -44,9 +41,7 @@ impl Changes<'_> {
             if let Some(native) = native {
                 put_message(&mut fields, SERIES_HISTOGRAMS, 128, |out| histogram::put(out, native, time_ms));
             }
-            for exemplar in *exemplars {
-                put_message(&mut fields, SERIES_EXEMPLARS, 64, |out| put_exemplar(out, exemplar, time_ms));
-            }
+            put_exemplars(&mut fields, exemplars, time_ms);
             put_varint(packed, *index as u64);
             put_varint(packed, fields.len() as u64);
             packed.extend_from_slice(&fields);
@@ -54,146 +49,105 @@ impl Changes<'_> {
     }
 }
 
-/// The numbers of the fields in one version of remote write.
-struct Layout {
-    series: u64,
-    histograms: u64,
-    exemplars: u64,
+/// Writes changes whose extras are packed already.
+pub(super) fn put(packed: &mut Vec<u8>, ended: &[u32], extras: &[u8]) {
+    if !ended.is_empty() || !extras.is_empty() {
+        put_ended(packed, ended);
+        packed.extend_from_slice(extras);
+    }
 }
 
-const FIRST: Layout = Layout {
-    series: write_v1::write_request::TIMESERIES,
-    histograms: write_v1::time_series::HISTOGRAMS,
-    exemplars: write_v1::time_series::EXEMPLARS,
-};
-const SECOND: Layout = Layout {
-    series: write_v2::request::TIMESERIES,
-    histograms: write_v2::time_series::HISTOGRAMS,
-    exemplars: write_v2::time_series::EXEMPLARS,
-};
-const _: () = assert!(write_v1::time_series::SAMPLES == write_v2::time_series::SAMPLES);
-
-/// Returns the compressed request with these points and packed changes. `None`: they do not fit it, or it is damaged.
-pub(super) fn apply(body: &[u8], points: &[(i64, f64)], mut changes: &[u8]) -> Option<Bytes> {
-    let is_second = is_remote_write_2(body);
-    let layout = if is_second { SECOND } else { FIRST };
-    let plain = decompress(body)?;
-    let (mut others, mut series) = (Vec::new(), Vec::with_capacity(points.len()));
-    for field in Fields::whole(&plain) {
-        let field = field?;
-        if field.number == layout.series { series.push(field.content()?) } else { others.push(field.whole) }
-    }
-    remove_ended(&mut series, points.len(), &mut changes)?;
-    let mut writer = Writer {
-        layout,
-        points: points.iter().enumerate(),
-        extras: take_extras(changes)?.into_iter().peekable(),
-        symbols: is_second.then(|| NewSymbols { next: others.len() as u64, encoded: Vec::new() }),
-    };
-    let mut request = Vec::with_capacity(plain.len() + plain.len() / 8 + 2 * changes.len());
-    others.iter().for_each(|field| request.extend_from_slice(field));
-    let series_at = request.len();
-    for series in series {
-        let mut is_valid = false;
-        put_message(&mut request, delimited(writer.layout.series), series.len(), |out| {
-            is_valid = writer.put_series(out, series).is_some();
-        });
-        is_valid.then_some(())?;
-    }
-    if let Some(symbols) = writer.symbols {
-        request.splice(series_at..series_at, symbols.encoded);
-    }
-    (writer.points.next().is_none() && writer.extras.next().is_none()).then(|| compress(&request).into())
+fn put_ended(packed: &mut Vec<u8>, ended: &[u32]) {
+    put_varint(packed, ended.len() as u64);
+    ended.iter().for_each(|place| put_varint(packed, (*place).into()));
 }
 
-/// Reads the places of the ended series, and removes those that the request still has.
-fn remove_ended(series: &mut Vec<&[u8]>, points: usize, changes: &mut &[u8]) -> Option<()> {
-    let count = if changes.is_empty() { 0 } else { usize::try_from(varint(changes).ok()?).ok()? };
-    if count == 0 || count > changes.len() {
-        return (count == 0).then_some(());
-    }
-    let removed_before = (points + count).checked_sub(series.len())?;
-    // For each place of the first request, tells whether the series stays. `None`: this request does not have it.
-    let mut stays = vec![Some(true); points + count];
-    for number in 0..count {
-        let place = usize::try_from(varint(changes).ok()?).ok()?;
-        *stays.get_mut(place)? = (number >= removed_before).then_some(false);
-    }
-    let mut stays = stays.into_iter().flatten();
-    series.retain(|_| stays.next() == Some(true));
-    Some(())
+/// Reads the places of the ended series from the beginning of the changes, so that the extras are left.
+pub(super) fn take_ended(changes: &mut &[u8]) -> Option<Vec<u32>> {
+    let count = if changes.is_empty() { 0 } else { varint(changes).ok()? };
+    (0..count).map(|_| u32::try_from(varint(changes).ok()?).ok()).collect()
 }
 
-fn take_extras(mut changes: &[u8]) -> Option<Vec<(usize, &[u8])>> {
-    let mut extras = Vec::new();
-    while !changes.is_empty() {
-        let index = usize::try_from(varint(&mut changes).ok()?).ok()?;
-        extras.push((index, delimited_message(&mut changes).ok()?));
-    }
-    Some(extras)
+/// The histograms and exemplars of a request, encoded for its version.
+#[derive(Default)]
+pub(crate) struct AllExtras {
+    /// The texts that exemplars add to the table of version 2.0.
+    pub(crate) symbols: Vec<u8>,
+    next_symbol: u64,
+    fields: Vec<u8>,
+    /// For each sample with extras: its index, whether it is a histogram, and its part of `fields`.
+    samples: Vec<(usize, bool, Range<usize>)>,
 }
 
-/// Writes series with the next points.
-struct Writer<'a> {
-    layout: Layout,
-    points: std::iter::Enumerate<std::slice::Iter<'a, (i64, f64)>>,
-    extras: std::iter::Peekable<std::vec::IntoIter<(usize, &'a [u8])>>,
-    /// Set in version 2.0.
-    symbols: Option<NewSymbols>,
+/// The histogram and the exemplars of one sample.
+#[derive(Clone, Copy)]
+pub(crate) struct Extras<'a> {
+    pub(crate) index: usize,
+    pub(crate) has_histogram: bool,
+    pub(crate) fields: &'a [u8],
 }
 
-/// The texts that exemplars add to the table of a request.
-struct NewSymbols {
-    next: u64,
-    encoded: Vec<u8>,
-}
-
-impl Writer<'_> {
-    fn put_series(&mut self, out: &mut Vec<u8>, series: &[u8]) -> Option<()> {
-        // The fields from `start` to `end` stay as they are.
-        let (mut start, mut end) = (0, labels_len(series));
-        for field in Fields::whole(&series[end..]) {
-            let field = field?;
-            let is_item = [write_v1::time_series::SAMPLES, self.layout.histograms].contains(&field.number);
-            if is_item || field.number == self.layout.exemplars {
-                out.extend_from_slice(&series[start..end]);
-                start = end + field.whole.len();
-            }
-            end += field.whole.len();
-            if is_item {
-                self.put_item(out)?;
-            }
+impl Samples<'_> {
+    /// Tells for each series of an earlier request whether it has a sample here. `None`: the request has other series.
+    pub(crate) fn staying(&self, series: usize) -> Option<Vec<bool>> {
+        let places = self.points.len() + self.ended.len();
+        let removed_before = places.checked_sub(series).filter(|_| series >= self.points.len())?;
+        if self.ended.is_empty() {
+            return Some(vec![true; series]);
         }
-        out.extend_from_slice(&series[start..]);
-        Some(())
+        // `None`: the earlier request does not have the series either.
+        let mut stays = vec![Some(true); places];
+        for (number, place) in self.ended.iter().enumerate() {
+            let state = stays.get_mut(*place as usize).filter(|state| **state == Some(true))?;
+            *state = (number >= removed_before).then_some(false);
+        }
+        Some(stays.into_iter().flatten().collect())
     }
 
-    /// Writes the next sample or histogram, and its exemplars.
-    fn put_item(&mut self, out: &mut Vec<u8>) -> Option<()> {
-        let (index, (time_ms, value)) = self.points.next()?;
-        let extras = self.extras.next_if(|(other, _)| *other == index).map_or(&[][..], |(_, fields)| fields);
-        if extras.first() != Some(&SERIES_HISTOGRAMS) {
-            put_point(out, *time_ms, *value);
-        }
-        let Some(symbols) = &mut self.symbols else {
-            out.extend_from_slice(extras);
-            return Some(());
-        };
-        for field in Fields::whole(extras) {
-            let field = field?;
-            if field.number == FIRST.histograms {
-                put_bytes(out, delimited(SECOND.histograms), field.content()?);
+    /// Reads the extras for a request with this number of symbols. Version 1.0 has none.
+    pub(crate) fn extras(&self, symbols: u32) -> Option<AllExtras> {
+        let mut all = AllExtras { next_symbol: symbols.into(), ..AllExtras::default() };
+        let mut rest = self.extras;
+        all.fields.reserve(rest.len());
+        while !rest.is_empty() {
+            let index = usize::try_from(varint(&mut rest).ok()?).ok()?;
+            let (fields, start) = (delimited_message(&mut rest).ok()?, all.fields.len());
+            if symbols == 0 {
+                all.fields.extend_from_slice(fields);
             } else {
-                put_bytes(out, delimited(SECOND.exemplars), &symbols.convert(field.content()?)?);
+                all.convert(fields)?;
+            }
+            all.samples.push((index, fields.first() == Some(&SERIES_HISTOGRAMS), start..all.fields.len()));
+        }
+        Some(all)
+    }
+}
+
+impl AllExtras {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Extras<'_>> {
+        self.samples.iter().cloned().map(|(index, has_histogram, fields)| Extras {
+            index,
+            has_histogram,
+            fields: &self.fields[fields],
+        })
+    }
+
+    /// Adds fields of version 1.0 as those of 2.0.
+    fn convert(&mut self, fields: &[u8]) -> Option<()> {
+        for field in Fields::whole(fields) {
+            let field = field?;
+            if field.number == write_v1::time_series::HISTOGRAMS {
+                put_bytes(&mut self.fields, delimited(write_v2::time_series::HISTOGRAMS), field.content()?);
+            } else {
+                let exemplar = self.convert_exemplar(field.content()?)?;
+                put_bytes(&mut self.fields, delimited(write_v2::time_series::EXEMPLARS), &exemplar);
             }
         }
         Some(())
     }
-}
 
-impl NewSymbols {
     /// Converts an exemplar to version 2.0, in which only the labels differ.
-    fn convert(&mut self, exemplar: &[u8]) -> Option<Vec<u8>> {
+    fn convert_exemplar(&mut self, exemplar: &[u8]) -> Option<Vec<u8>> {
         let (mut references, mut rest) = (Vec::new(), Vec::new());
         for field in Fields::whole(exemplar) {
             let field = field?;
@@ -203,9 +157,9 @@ impl NewSymbols {
             }
             let (name, value) = pair(field.content()?);
             for text in [name, value] {
-                put_bytes(&mut self.encoded, delimited(write_v2::request::SYMBOLS), text);
-                put_varint(&mut references, self.next);
-                self.next += 1;
+                put_bytes(&mut self.symbols, delimited(write_v2::request::SYMBOLS), text);
+                put_varint(&mut references, self.next_symbol);
+                self.next_symbol += 1;
             }
         }
         let mut converted = Vec::new();

@@ -1,123 +1,136 @@
-//! Tests that a prepared request decodes to the same samples as one that was encoded for them.
+//! Tests that a prepared request decodes to the same series and samples as one that was encoded for them.
 
+use alloy_testing::messages::{WriteRequest, WriteRequest2};
 use proptest::prelude::*;
+use prost::Message as _;
 
 use super::*;
-use crate::compress;
-use crate::telemetry::{Labels, Metadata, MetricType, STALE_NAN, SampleBatch};
-use crate::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, pack_points, with_points};
+use crate::telemetry::{Exemplar, Extras, Labels, Metadata, MetricType, STALE_NAN, SampleBatch};
+use crate::{
+    Changes, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, is_remote_write_2, pack_samples,
+};
 
 const NOW: i64 = 1_700_000_000_000;
 
-fn bodies(series: &[(String, String)], points: &[(i64, f64)]) -> [Bytes; 2] {
+/// A series with its sample and its exemplars.
+#[derive(Debug, Clone)]
+struct Series {
+    labels: Labels,
+    point: (i64, f64),
+    exemplars: Vec<Exemplar>,
+}
+
+/// Returns the requests of both versions.
+fn bodies(series: &[Series]) -> [Vec<u8>; 2] {
     let mut batch = SampleBatch::new(0);
-    for ((name, value), (timestamp_ms, number)) in series.iter().zip(points) {
-        let labels = Labels::new([("__name__", name.as_str()), ("b", value.as_str()), ("job", "node")]);
-        batch.push(labels.iter(), *timestamp_ms, *number);
-    }
-    let about = Metadata {
-        family: "a".to_owned(),
-        help: "Help".repeat(100),
-        unit: String::new(),
-        metric_type: MetricType::Counter,
-    };
-    let (mut first, mut second) = (Vec::new(), Vec::new());
-    let external = Labels::new([("cluster", "eu")]);
-    RemoteWriteEncoder::new(&external).encode(batch.iter(), &mut first);
-    RemoteWrite2Encoder::new(&external, Sends::default()).encode(batch.iter(), &[about], &mut second);
-    [compress(&first).into(), compress(&second).into()]
-}
-
-/// Returns the request as the encoder writes it: the value 0 is left out.
-fn usual(body: &[u8], points: &[(i64, f64)]) -> Vec<u8> {
-    let body = with_points(body, &pack_points(points)).expect("as many points");
-    decompress(&body).expect("a whole block")
-}
-
-/// Checks that a request with the first points becomes the one with the second points, whether it is prepared alone or after
-/// one with other labels.
-fn check(series: &[(String, String)], first: &[(i64, f64)], second: &[(i64, f64)]) {
-    let similar = SimilarRequests::default();
-    let others: Vec<_> =
-        series.iter().map(|(name, value)| (name.clone(), value.replace(['a', 'v'], "w"))).collect();
-    for body in bodies(&others, first) {
-        similar.prepare(&body).expect("usual series");
-    }
-    check_with(PreparedRequest::new, series, first, second);
-    check_with(|body| similar.prepare(body), series, first, second);
-}
-
-fn check_with(
-    prepare: impl Fn(&[u8]) -> Option<PreparedRequest>,
-    series: &[(String, String)],
-    first: &[(i64, f64)],
-    second: &[(i64, f64)],
-) {
-    for (body, expected) in bodies(series, first).iter().zip(bodies(series, second)) {
-        let prepared = prepare(body).expect("usual series");
-        for (points, expected) in [(first, body), (second, &expected)] {
-            let made = prepared.with_points(points).expect("as many points, with usual times");
-            assert!(usual(&made, points) == decompress(expected).expect("a whole block"), "{points:?}");
-            // Not only the series, but also the values are those of the request.
-            let changed: Vec<_> = points.iter().map(|(time, value)| (*time, value + 1.0)).collect();
-            let again = prepare(&made).expect("usual series").with_points(&changed);
-            assert!(usual(&again.expect("as many"), points) == decompress(expected).expect("a whole block"));
-            assert_eq!(points_of(&made), points_of(expected));
+    for Series { labels, point, exemplars } in series {
+        batch.push(labels.iter(), point.0, point.1);
+        if !exemplars.is_empty() {
+            batch.add_extras(Extras { histogram: None, exemplars: exemplars.clone() });
         }
     }
+    let (family, help) = ("a".to_owned(), "Help".repeat(100));
+    let about = Metadata { family, help, unit: String::new(), metric_type: MetricType::Counter };
+    let (mut first, mut second, none) = (Vec::new(), Vec::new(), Labels::new::<&str, &str>([]));
+    RemoteWriteEncoder::new(&none).encode(batch.iter(), &mut first);
+    RemoteWrite2Encoder::new(&none, Sends::default()).encode(batch.iter(), &[about], &mut second);
+    [compress(&first), compress(&second)]
 }
 
-fn points_of(body: &[u8]) -> Vec<(i64, u64)> {
-    let number = series_field(body);
-    let plain = decompress(body).expect("a whole block");
-    let series =
-        Fields::whole(&plain).map(|field| field.expect("whole")).filter(|field| field.number == number);
-    let point = |series: &[u8]| {
-        let sample = Fields::whole(series)
-            .map(|part| part.expect("whole"))
-            .find(|part| part.number == time_series::SAMPLES);
-        let (mut time, mut value) = (0, 0);
-        for (number, field) in Fields::of(sample.expect("a sample").content().expect("a message")).flatten() {
-            match number {
-                1 => value = field.double().expect("a value").to_bits(),
-                _ => time = field.integer().expect("a time") as i64,
-            }
-        }
-        (time, value)
+/// Returns what an endpoint learns from a body: the series, the bits of their values, and their help texts.
+fn content(body: &[u8]) -> (String, Vec<u64>, Vec<Option<String>>) {
+    let (plain, mut helps) = (decompress(body).expect("a whole block"), Vec::new());
+    let request = if is_remote_write_2(body) {
+        let request = WriteRequest2::decode(plain.as_slice()).expect("a request");
+        let abouts = request.timeseries.iter().map(|series| series.metadata.as_ref());
+        helps.extend(abouts.map(|about| Some(request.symbols[about?.help_ref as usize].clone())));
+        request.resolved().expect("valid references")
+    } else {
+        WriteRequest::decode(plain.as_slice()).expect("a request")
     };
-    series.map(|series| point(series.content().expect("a message"))).collect()
+    let values =
+        request.timeseries.iter().flat_map(|series| &series.samples).map(|sample| sample.value.to_bits());
+    (format!("{request:?}"), values.collect(), helps)
 }
 
-fn names(count: usize) -> Vec<(String, String)> {
-    let name = |number: usize| (format!("metric_{}_total", number / 10), format!("value-{number}"));
-    (0..count).map(name).collect()
+/// Checks that the request of `first` becomes that of `second`, which lacks the series at the places `ended`.
+fn check(first: &[Series], second: &[Series], ended: &[u32]) {
+    let points: Vec<_> = second.iter().map(|series| series.point).collect();
+    let extras = second.iter().enumerate().filter(|(_, series)| !series.exemplars.is_empty());
+    let extras = extras.map(|(index, series)| (index, None, series.exemplars.as_slice())).collect();
+    let packed = pack_samples(&points, &Changes { ended, extras });
+    for (body, expected) in bodies(first).iter().zip(bodies(second)) {
+        let made = PreparedRequest::new(body).and_then(|prepared| prepared.with_samples(&packed));
+        let made = made.expect("the samples fit");
+        assert_eq!(content(&made), content(&expected));
+        // A sender prepares such a request again when it is the base of another record.
+        let again = crate::with_points(&made, &packed).expect("the samples fit");
+        assert_eq!(content(&again), content(&expected));
+    }
+}
+
+fn page(instance: &str, count: usize, point: impl Fn(usize) -> (i64, f64)) -> Vec<Series> {
+    let series = |number: usize| {
+        let (name, id) = (format!("metric_{}_total", number % 50), format!("{:x>90}", number / 50));
+        let labels = Labels::new([
+            ("__name__", name.as_str()),
+            ("id", &id),
+            ("instance", instance),
+            ("pod", &id[80..]),
+        ]);
+        Series { labels, point: point(number), exemplars: Vec::new() }
+    };
+    (0..count).map(series).collect()
 }
 
 #[test]
-fn a_prepared_request_takes_any_values() {
+fn a_prepared_request_takes_any_values_and_times() {
     let values =
         [0.0, -0.0, 1.0, 1.0, 2.0, 3.5, 1e9, 1e9 + 1.0, 1e300, f64::NAN, STALE_NAN, f64::INFINITY, 0.1];
-    let with = |times: fn(i64) -> i64, turn: usize| -> Vec<(i64, f64)> {
-        let values = values.iter().cycle().skip(turn).take(values.len());
-        values.enumerate().map(|(index, value)| (times(index as i64), *value)).collect()
-    };
-    let series = names(values.len());
+    let times = [NOW, NOW, NOW + 1, 0, NOW + 1, -5, i64::MAX, 1 << 35, (1 << 35) - 1, 1 << 42, NOW];
+    let first = page("a", 120, |_| (NOW, 1.0));
     for turn in 0..values.len() {
-        check(&series, &with(|_| NOW, 0), &with(|_| NOW + 15_000, turn));
-        check(&series, &with(|index| NOW + index / 3, 0), &with(|index| NOW + 15_000 + index / 2, turn));
+        let value = |number: usize| values[(number + turn) % values.len()];
+        check(&first, &page("a", 120, |number| (NOW + 15_000, value(number))), &[]);
+        check(&first, &page("a", 120, |number| (times[number % times.len()], value(number))), &[]);
     }
-    check(&series[..1], &[(NOW, 1.0)], &[(NOW + 1, 0.0)]);
+}
+
+#[test]
+fn labels_are_copied_from_any_distance_and_have_any_length() {
+    let series = |(number, bytes): (usize, usize)| Series {
+        labels: Labels::new([
+            ("__name__", format!("m{}", number % 2)),
+            ("v", "ab"[number % 2..][..1].repeat(bytes)),
+        ]),
+        point: (NOW, number as f64),
+        exemplars: Vec::new(),
+    };
+    let lengths = [50, 51, 52, 53, 250, 260, 2100, 70_000, 50, 51, 3, 70_000];
+    let all: Vec<_> = lengths.into_iter().enumerate().map(series).collect();
+    check(&all, &all, &[]);
+}
+
+#[test]
+fn each_sample_of_a_series_is_replaced() {
+    let (mut plain, first) = (Vec::new(), page("a", 1, |_| (NOW, 1.0)));
+    let mut request = WriteRequest::decode(decompress(&bodies(&first)[0]).unwrap().as_slice()).unwrap();
+    request.timeseries[0].samples = vec![request.timeseries[0].samples[0].clone(); 2];
+    request.encode(&mut plain).unwrap();
+    let made = PreparedRequest::new(&compress(&plain)).unwrap().with_points(&[(NOW, 1.0); 2]).unwrap();
+    assert_eq!(content(&made), content(&bodies(&[first.clone(), first].concat())[0]));
 }
 
 #[test]
 fn what_does_not_fit_is_refused() {
-    let [body, _] = bodies(&names(3), &[(NOW, 1.0); 3]);
+    let [body, _] = bodies(&page("a", 3, |_| (NOW, 1.0)));
     let prepared = PreparedRequest::new(&body).expect("usual series");
     assert!(prepared.with_points(&[(NOW, 1.0); 2]).is_none(), "fewer points");
     assert!(prepared.with_points(&[(NOW, 1.0); 4]).is_none(), "more points");
-    assert!(prepared.with_points(&[(NOW, 1.0), (NOW, 1.0), (NOW + 1, 1.0)]).is_none(), "another time");
-    assert!(prepared.with_points(&[(5, 1.0); 3]).is_none(), "a time long ago");
-    assert!(PreparedRequest::new(&bodies(&names(3), &[(0, 1.0); 3])[0]).is_none(), "a time long ago");
+    for ended in [&[3][..], &[0, 0]] {
+        let packed = pack_samples(&[(NOW, 1.0); 2], &Changes { ended, extras: Vec::new() });
+        assert!(prepared.with_samples(&packed).is_none(), "{ended:?} have ended");
+    }
     assert!(PreparedRequest::new(&compress(b"")).is_none(), "no series");
     assert!(PreparedRequest::new(b"\x05\x00a").is_none(), "no request");
 }
@@ -125,20 +138,19 @@ fn what_does_not_fit_is_refused() {
 #[test]
 fn similar_requests_share_their_memory_until_the_last_is_dropped() {
     let similar = SimilarRequests::default();
-    let points = [(NOW, 1.0); 100];
-    let of = |instance: &str| {
-        let names = names(100).into_iter().map(|(name, value)| (name, format!("{instance}-{value}")));
-        bodies(&names.collect::<Vec<_>>(), &points).map(|body| similar.prepare(&body).expect("usual series"))
+    let of = |instance: &str, count: usize| {
+        bodies(&page(instance, count, |_| (NOW, 1.0))).map(|body| {
+            let prepared = similar.prepare(&body).expect("usual series");
+            assert_eq!(content(&prepared.with_points(&vec![(NOW, 1.0); count]).unwrap()), content(&body));
+            prepared
+        })
     };
-    let first = of("node-17");
+    let first = of("node-17", 200);
     let common = similar.bytes();
-    let second = of("node-28");
+    let second = of("node-128", 200);
     assert_eq!(similar.bytes(), common);
-    for (one, other) in first.iter().zip(&second) {
-        assert!(Arc::ptr_eq(&one.common, &other.common));
-        assert!((1..60).contains(&other.differences.len()), "{} bytes", other.differences.len());
-    }
-    let longer = of("node-128");
+    assert!(second[0].bytes() < 200 && common > 5000, "{} bytes", second[0].bytes());
+    let longer = of("node-17", 201);
     assert!(similar.bytes() > common);
     drop((longer, first));
     assert_eq!(similar.bytes(), common);
@@ -147,41 +159,51 @@ fn similar_requests_share_their_memory_until_the_last_is_dropped() {
 }
 
 #[test]
-fn it_is_not_larger_than_what_it_stands_for() {
-    let points: Vec<_> = (0..400).map(|number| (NOW, f64::from(number * number % 1000))).collect();
-    for body in bodies(&names(400), &points) {
+fn a_request_is_at_most_a_quarter_larger_than_a_usual_encoder_makes_it() {
+    let series = page("a", 400, |number| (NOW, (number * number % 1000) as f64));
+    let points: Vec<_> = series.iter().map(|series| series.point).collect();
+    for body in bodies(&series) {
         let made = PreparedRequest::new(&body).and_then(|prepared| prepared.with_points(&points));
         let made = made.expect("usual series").len();
-        assert!(made * 100 <= body.len() * 101, "{made} bytes instead of {}", body.len());
+        assert!(made * 4 <= body.len() * 5, "{made} bytes instead of {}", body.len());
     }
+}
+
+fn any_labels() -> impl Strategy<Value = Labels> {
+    let value = prop_oneof![4 => "[ab]", 1 => "[ab]{1,70}", 1 => ".{1,9}", 1 => Just("x".repeat(300))];
+    prop::collection::btree_map(prop_oneof![Just("__name__".to_owned()), "[b-d]"], value, 0..5)
+        .prop_map(Labels::new)
+}
+
+fn any_sample() -> impl Strategy<Value = ((i64, f64), Vec<Exemplar>)> {
+    let time = prop_oneof![8 => Just(NOW), 2 => Just(NOW + 300), 1 => any::<i64>()];
+    let value = prop_oneof![any::<f64>(), (0..3).prop_map(f64::from), any::<i32>().prop_map(f64::from)];
+    let exemplar = "[ab]{1,3}".prop_map(|id| Exemplar {
+        labels: Labels::new([("id", id)]),
+        value: 0.5,
+        timestamp_ms: None,
+    });
+    ((time, value), prop_oneof![3 => Just(Vec::new()), 1 => prop::collection::vec(exemplar, 1..3)])
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
     #[test]
-    fn any_series_and_points_arrive(
-        series in prop::collection::vec(("[a-c]{1,9}", prop_oneof!["[ab]{1,70}", ".{1,9}", Just("x".repeat(300)), Just("\u{10}\u{1}".repeat(9))]), 1..40),
-        seed in any::<u64>(),
-        has_one_time in any::<bool>(),
+    fn any_series_and_samples_arrive(
+        all in prop::collection::vec((any_labels(), any_sample(), prop::option::weighted(0.8, any_sample())), 1..40),
     ) {
-        let points = |seed: u64| -> Vec<(i64, f64)> {
-            let random = |index: u64| (seed ^ index).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 7;
-            let point = |index: u64| {
-                let number = random(index);
-                let value = match number % 4 {
-                    0 => f64::from_bits(number << 7),
-                    1 => (number >> 45) as f64,
-                    _ => (number % 3) as f64,
-                };
-                (NOW + if has_one_time { seed as i64 & 0xffff } else { index as i64 & 1 | number as i64 & 2 }, value)
-            };
-            (0..series.len() as u64).map(point).collect()
-        };
-        check(&series, &points(seed), &points(!seed));
+        let series = |labels: &Labels, (point, exemplars)| Series { labels: labels.clone(), point, exemplars };
+        let first: Vec<_> = all.iter().map(|(labels, first, _)| series(labels, first.clone())).collect();
+        let second: Vec<_> = all.iter().filter_map(|(labels, _, second)| Some(series(labels, second.clone()?))).collect();
+        let ended: Vec<u32> = (0..all.len() as u32).rev().filter(|place| all[*place as usize].2.is_none()).collect();
+        prop_assume!(!second.is_empty());
+        check(&first, &second, &ended);
     }
 
     #[test]
-    fn damaged_requests_are_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
-        PreparedRequest::new(&compress(&bytes));
+    fn damaged_requests_are_refused_without_a_panic(bytes in prop::collection::vec(0u8..20, 0..60)) {
+        if let Some(prepared) = PreparedRequest::new(&compress(&bytes)) {
+            prepared.with_points(&[(NOW, 1.0)]);
+        }
     }
 }

@@ -13,7 +13,7 @@ use crate::protobuf::tag::delimited;
 const SLOTS_MIN: usize = 256;
 
 /// A symbol table that is being built. The reference of a string is its index in the table.
-pub(super) struct Symbols {
+pub(crate) struct Symbols {
     /// The encoded field, string by string.
     encoded: Vec<u8>,
     /// The start of each string in `encoded`, and its length.
@@ -27,7 +27,7 @@ pub(super) struct Symbols {
 
 impl Symbols {
     /// Returns a table with the empty string, whose reference is 0.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (slots, seed) = (vec![0; SLOTS_MIN], RandomState::new().hash_one(0));
         let mut symbols = Symbols { encoded: Vec::new(), spans: Vec::new(), slots, seed };
         symbols.reference(b"");
@@ -35,7 +35,7 @@ impl Symbols {
     }
 
     /// Returns the reference of the string, and adds the string if it is new.
-    pub(super) fn reference(&mut self, text: &[u8]) -> u32 {
+    pub(crate) fn reference(&mut self, text: &[u8]) -> u32 {
         let mut slot = self.slot(text);
         while let Some(reference) = self.slots[slot].checked_sub(1) {
             if self.text(reference) == text {
@@ -53,6 +53,17 @@ impl Symbols {
         reference
     }
 
+    /// Returns the number of strings.
+    pub(crate) fn len(&self) -> usize {
+        self.spans.len()
+    }
+
+    /// Returns the string with this reference.
+    pub(crate) fn text(&self, reference: u32) -> &[u8] {
+        let (start, length) = self.spans[reference as usize];
+        &self.encoded[start as usize..][..length as usize]
+    }
+
     /// Returns the encoded table.
     pub(super) fn into_encoded(self) -> Vec<u8> {
         self.encoded
@@ -60,11 +71,6 @@ impl Symbols {
 
     fn slot(&self, text: &[u8]) -> usize {
         XxHash3_64::oneshot_with_seed(self.seed, text) as usize & (self.slots.len() - 1)
-    }
-
-    fn text(&self, reference: u32) -> &[u8] {
-        let (start, length) = self.spans[reference as usize];
-        &self.encoded[start as usize..][..length as usize]
     }
 
     fn grow(&mut self) {

@@ -4,12 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alloy_wal::{GapReason, Item, Position, Read, Record, Wal};
+use bytes::Bytes;
 
 use super::EndpointLog;
-use crate::Piece;
-use crate::bases::{COMPLETE_BYTES, Limits};
+use crate::bases::{COMPLETE_BYTES, Limits, Link};
 use crate::keeper::Round;
-use crate::record::Refers;
+use crate::record::{Refers, body_and_points};
+use crate::{Piece, Series};
 
 impl EndpointLog {
     /// Stages the pieces as records, and returns their positions.
@@ -29,15 +30,16 @@ impl EndpointLog {
         let limits = self.limits();
         let next = self.wal.watermarks().staged;
         bases.begin(next, round, limits, now_ms);
-        let refers = |(piece, position)| bases.refers(piece, position, limits, now_ms);
-        let refers: Vec<Refers> = pieces.iter().zip(next..).map(refers).collect();
-        let records: Vec<Vec<u8>> =
-            pieces.iter().zip(&refers).map(|(piece, refers)| piece.encode(*refers)).collect();
+        let link = |(piece, position)| bases.link(piece, position, limits, now_ms);
+        let links: Vec<Link> = pieces.iter().zip(next..).map(link).collect();
+        let encode =
+            |(piece, link): (&Piece, &Link)| piece.encode_with(link.refers, link.reference.as_deref());
+        let records: Vec<Vec<u8>> = pieces.iter().zip(&links).map(encode).collect();
         let positions = append(&records)?;
-        for (((piece, refers), record), position) in
-            pieces.iter().zip(refers).zip(&records).zip(positions.clone())
+        for (((piece, link), record), position) in
+            pieces.iter().zip(links).zip(&records).zip(positions.clone())
         {
-            bases.staged(piece, refers, position, record.len() as u64, (limits, now_ms));
+            bases.staged(piece, link, position, record.len() as u64, now_ms);
         }
         Ok(positions)
     }
@@ -75,6 +77,11 @@ impl EndpointLog {
 
     /// Returns the piece of a record. If there is none, this is reported, and the record acknowledged.
     pub(in super::super) async fn piece(&self, record: &Record) -> Option<Piece> {
+        Some(Piece { series: None, ..self.piece_with_series(record).await? })
+    }
+
+    /// Does the same. A piece that was made from a base has its points, and the base's position as their fingerprint.
+    pub(in super::super) async fn piece_with_series(&self, record: &Record) -> Option<Piece> {
         let Some((piece, refers)) = Piece::decode(&record.payload) else {
             self.undecodable(record.position, 1, "a record was written by another version; dropped");
             return None;
@@ -95,7 +102,7 @@ impl EndpointLog {
         if let Some(body) = bases.lock().take_body(record.position) {
             return Some(Piece { body, ..piece });
         }
-        let base = match self.complete_piece(base).await {
+        let complete = match self.payload(base).await {
             Err(GapReason::Dropped) => {
                 // The age limit keeps a base for longer than the records that refer to it.
                 self.ledger.read(piece.items.into());
@@ -107,37 +114,38 @@ impl EndpointLog {
                 bases.lock().forget_base(base);
                 let copy = self.copies.lock().await.find(self, base, record.position).await;
                 match copy {
-                    Some(copy) => self.complete_piece(copy).await.ok(),
+                    Some(copy) => self.payload(copy).await.ok(),
                     None => None,
                 }
             }
-            Ok(base) => Some(base),
+            Ok(complete) => Some(complete),
         };
-        let (with_points, points) = (*with_points, piece.body.clone());
-        let body = match base {
-            Some(base) => tokio::task::spawn_blocking(move || with_points(&base.body, &points))
-                .await
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())),
-            None => None,
-        };
-        if body.is_none() {
+        let (with_points, payload) = (*with_points, record.payload.clone());
+        let made = tokio::task::spawn_blocking(move || {
+            let (body, points) = body_and_points(&complete?, &payload)?;
+            Some((with_points(&body, &points)?, points))
+        });
+        let made = made.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
+        if made.is_none() {
             self.undecodable(
                 record.position,
                 piece.items.into(),
                 "the series of a record are damaged; dropped",
             );
         }
-        Some(Piece { body: body?, ..piece })
+        made.map(|(body, points)| Piece {
+            body,
+            series: Some(Series { fingerprint: base.into(), points }),
+            ..piece
+        })
     }
 
     /// Reads a base or its copy.
-    async fn complete_piece(&self, position: Position) -> Result<Piece, GapReason> {
+    async fn payload(&self, position: Position) -> Result<Bytes, GapReason> {
         loop {
             // An error is reported there, and may pass.
             match self.read_up_to(position, Read { items: 1, bytes: 0 }).await.pop() {
-                Some(Item::Record(record)) => {
-                    return Piece::decode(&record.payload).map(|(piece, _)| piece).ok_or(GapReason::Damaged);
-                }
+                Some(Item::Record(record)) => return Ok(record.payload),
                 Some(Item::Gap(gap)) => return Err(gap.reason),
                 None => {}
             }

@@ -2,7 +2,7 @@
 
 use super::newer::{in_newer, speak_newer};
 use super::*;
-use alloy_formats::{decompress, pack_points, with_points};
+use alloy_formats::{Changes, decompress, pack_points, raw_samples, with_points};
 use alloy_testing::messages::WriteRequest;
 
 /// The series of a page. Their labels take far more room than their points.
@@ -25,7 +25,10 @@ fn page(lane: u64, number: i64) -> Piece {
         batch.push([("__name__", "test"), ("id", id.as_str()), ("lane", &lane_text)], number, number as f64);
     }
     let points: Vec<_> = batch.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
-    let series = Series { fingerprint: lane.into(), points: Bytes::from(pack_points(&points)) };
+    // The log stores raw samples as differences, and packed ones as they are.
+    let packed =
+        if lane.is_multiple_of(2) { raw_samples(&points, &Changes::default()) } else { pack_points(&points) };
+    let series = Series { fingerprint: lane.into(), points: packed.into() };
     Piece { items: SERIES as u32, series: Some(series), ..piece(&batch, number) }
 }
 
