@@ -1,5 +1,6 @@
 //! Remembers the records of each source's last batch, so that the series of its next batch are not encoded again.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -32,8 +33,11 @@ pub(super) struct Source {
     /// The records of its groups of series.
     pub(super) groups: ByGroup<GroupRecords>,
     /// The records of its last batch without groups.
-    pub(super) plain: Vec<Record>,
+    pub(super) plain: PlainRecords,
 }
+
+/// The records of a batch by their fingerprints. `None`: the batch before did not have these series.
+pub(super) type PlainRecords = HashMap<u128, Option<Record>>;
 
 /// The records of one group of series, and what they were made for.
 pub(super) struct GroupRecords {
@@ -73,7 +77,12 @@ impl LastRecords {
 
 impl Source {
     fn bytes(&self) -> usize {
-        self.groups.values().flat_map(|group| &group.records).chain(&self.plain).map(Record::bytes).sum()
+        self.groups
+            .values()
+            .flat_map(|group| &group.records)
+            .chain(self.plain.values().flatten())
+            .map(Record::bytes)
+            .sum()
     }
 }
 
@@ -89,8 +98,10 @@ mod tests {
     #[test]
     fn records_are_forgotten_when_their_target_sends_nothing() {
         let (last, start) = (LastRecords::default(), Instant::now());
-        let source =
-            || Source { plain: vec![Record::new(5, Places::Run(0..1), "body".into())], ..Source::default() };
+        // The request has one series with an empty sample.
+        let record =
+            || Record::new(5, Places::Run(0..1), last.similar.prepare_plain(b"\x0a\x02\x12\0").unwrap());
+        let source = || Source { plain: [(5, Some(record()))].into(), ..Source::default() };
         last.put(1, source(), start);
         last.put(2, source(), start + Duration::from_secs(1));
         last.put(3, Source::default(), start + MEMORY);

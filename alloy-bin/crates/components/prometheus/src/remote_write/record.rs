@@ -1,46 +1,26 @@
-//! The series of one record of the log, kept in compressed form, so that their next samples need no labels.
+//! The series of one record of the WAL. Their labels are kept, so that their next samples need none.
 
 use std::ops::Range;
 
-use bytes::Bytes;
-
-use super::REQUEST_BYTES;
 use alloy_delivery::{Piece, Series};
 use alloy_formats::telemetry::{CUSTOM_BUCKETS_SCHEMA, NativeHistogram, Place};
-use alloy_formats::{Changes, PreparedRequest, Sends, SimilarRequests, pack_samples, with_points};
-
-/// The number of batches without a change after which a record is prepared. That costs about as much as rewriting it three times.
-const CALM_BATCHES: u8 = 2;
-/// Any point for which a request can be prepared.
-const ANY_POINT: (i64, f64) = (1 << 40, 0.0);
+use alloy_formats::{Changes, PreparedRequest, Sends, raw_samples};
 
 /// The series of a record.
 pub(super) struct Record {
     /// Identifies the series that the record had at first.
-    pub(super) fingerprint: u128,
+    fingerprint: u128,
     /// The place of each of these series in its group.
     places: Places,
     /// The indices of those that have ended since, in this order.
     ended: Vec<u32>,
-    template: Template,
-    /// The number of series that `template` has.
-    template_series: usize,
-    /// The number of batches since the last change.
-    calm: u8,
+    request: PreparedRequest,
 }
 
 /// The places of a record's series.
 pub(super) enum Places {
     Run(Range<u32>),
     List(Box<[u32]>),
-}
-
-/// A request with the series of a record, and without exemplars.
-enum Template {
-    /// Other samples require decompressing it and compressing it again.
-    Body(Bytes),
-    /// Other times and values can be written into it.
-    Prepared(PreparedRequest),
 }
 
 /// The samples of a group in one batch, and what an endpoint takes of them.
@@ -96,22 +76,14 @@ struct Chosen<'a> {
 }
 
 impl Record {
-    /// Creates a record whose series are those of `body`, each with one plain sample.
-    pub(super) fn new(fingerprint: u128, places: Places, body: Bytes) -> Self {
-        let template_series = places.len();
-        Record {
-            fingerprint,
-            places,
-            ended: Vec::new(),
-            template: Template::Body(body),
-            template_series,
-            calm: 0,
-        }
+    /// Creates a record of the series of `request`.
+    pub(super) fn new(fingerprint: u128, places: Places, request: PreparedRequest) -> Self {
+        Record { fingerprint, places, ended: Vec::new(), request }
     }
 
-    /// Makes the record take the samples of other places, which have the same series.
-    pub(super) fn move_to(&mut self, places: Places) {
-        self.places = places;
+    /// Returns a record that takes the samples of other places, which have the same series.
+    pub(super) fn moved_to(self, places: Places) -> Self {
+        Record { places, ..self }
     }
 
     /// Returns true if all series have ended.
@@ -122,71 +94,19 @@ impl Record {
     /// Returns the number of bytes that this takes in memory, without those that similar records share.
     pub(super) fn bytes(&self) -> usize {
         let places = if let Places::List(list) = &self.places { list.len() } else { 0 };
-        let template = match &self.template {
-            Template::Body(body) => body.len(),
-            Template::Prepared(prepared) => prepared.bytes(),
-        };
-        template + (places + self.ended.len()) * size_of::<u32>()
+        self.request.bytes() + (places + self.ended.len()) * size_of::<u32>()
     }
 
-    /// Prepares the record for other times and values, if that is possible.
-    pub(super) fn prepare(&mut self, similar: &SimilarRequests) {
-        if let Template::Body(body) = &self.template
-            && body.len() <= REQUEST_BYTES
-            && let Some(prepared) = similar.prepare(body)
-        {
-            self.template = Template::Prepared(prepared);
-        }
-    }
-
-    /// Returns the piece for the samples from which the record was made.
-    pub(super) fn first_piece(&mut self, samples: &Samples<'_>) -> Result<Option<Piece>, Unfit> {
-        self.make_piece(samples, |record, chosen, packed| match &record.template {
-            Template::Body(body) if chosen.is_plain() => Some(body.clone()),
-            _ => record.rewrite(packed),
-        })
-    }
-
-    /// Returns the piece for later samples. `None`: the endpoint gets none of them.
-    pub(super) fn piece(
-        &mut self,
-        samples: &Samples<'_>,
-        similar: &SimilarRequests,
-    ) -> Result<Option<Piece>, Unfit> {
-        self.make_piece(samples, |record, chosen, packed| {
-            if !chosen.is_plain() {
-                return record.rewrite(packed);
-            }
-            let is_same = record.template_series == chosen.points.len();
-            if let Template::Prepared(prepared) = &record.template
-                && let Some(body) = prepared.with_points(&chosen.points)
-            {
-                return Some(body);
-            }
-            let body = record.rewrite(packed)?;
-            (record.template, record.template_series) = (Template::Body(body.clone()), chosen.points.len());
-            record.calm = if is_same { record.calm.saturating_add(1) } else { 0 };
-            if record.calm >= CALM_BATCHES {
-                record.prepare(similar);
-                record.calm = 0;
-            }
-            Some(body)
-        })
-    }
-
-    fn make_piece(
-        &mut self,
-        samples: &Samples<'_>,
-        body: impl FnOnce(&mut Record, &Chosen<'_>, &[u8]) -> Option<Bytes>,
-    ) -> Result<Option<Piece>, Unfit> {
+    /// Returns the piece for these samples. `None`: the endpoint gets none of them.
+    pub(super) fn piece(&mut self, samples: &Samples<'_>) -> Result<Option<Piece>, Unfit> {
         let mut chosen = self.choose(samples)?;
         let Some(newest_ms) = chosen.points.iter().map(|(time_ms, _)| *time_ms).max() else {
             return Ok(None);
         };
         let ended = [self.ended.as_slice(), &chosen.left_out].concat();
         chosen.changes.ended = &ended;
-        let packed = pack_samples(&chosen.points, &chosen.changes);
-        let body = body(self, &chosen, &packed).ok_or(Unfit)?;
+        let packed = raw_samples(&chosen.points, &chosen.changes);
+        let body = self.request.with_samples(&packed).ok_or(Unfit)?;
         // IMPORTANT: series that are left out may come again, so later records must not refer to this one.
         let series = chosen
             .left_out
@@ -226,21 +146,5 @@ impl Record {
             }
         }
         Ok(chosen)
-    }
-
-    /// Makes the body as the sender does when it reads the packed samples from the log.
-    fn rewrite(&self, packed: &[u8]) -> Option<Bytes> {
-        match &self.template {
-            Template::Body(body) => with_points(body, packed),
-            Template::Prepared(prepared) => {
-                with_points(&prepared.with_points(&vec![ANY_POINT; self.template_series])?, packed)
-            }
-        }
-    }
-}
-
-impl Chosen<'_> {
-    fn is_plain(&self) -> bool {
-        self.changes.extras.is_empty() && self.left_out.is_empty()
     }
 }

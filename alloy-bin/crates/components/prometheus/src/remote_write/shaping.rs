@@ -1,21 +1,22 @@
 //! Converts a batch into records for the log of an endpoint.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::arguments::{EndpointArguments, Message};
-use super::last_records::{GroupRecords, LastRecords};
+use super::last_records::{GroupRecords, LastRecords, PlainRecords};
 use super::order::sort_by_identifier;
 use super::record::{Places, Record, Samples, Unfit};
 use super::series::{Hashes, unique_fingerprint};
 use super::{FORM, REQUEST_BYTES};
-use alloy_delivery::Piece;
+use alloy_delivery::{Piece, Series};
 use alloy_formats::telemetry::{ByGroup, KnownSamples, Labels, Metadata, Sample, SampleBatch};
-use alloy_formats::{RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress};
+use alloy_formats::{
+    Changes, PreparedRequest, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, raw_samples,
+};
 use alloy_relabel::{CacheLimit, Relabeler};
 
 /// The time that relabeled series are cached if they end without a staleness marker. A series that
@@ -88,14 +89,14 @@ impl Shaping {
         let (work, mut pieces) = (Work { shaping: self, batch, message }, Vec::new());
         let last = self.last.take(batch.source());
         if self.last.has_room() {
-            let (is_first, mut source) = (last.is_none(), last.unwrap_or_default());
+            let mut source = last.unwrap_or_default();
             match batch.groups() {
-                Some(groups) => work.groups(&groups, &mut source.groups, is_first, &mut pieces),
+                Some(groups) => work.groups(&groups, &mut source.groups, &mut pieces),
                 None => source.plain = work.plain(source.plain, &mut pieces),
             }
             self.last.put(batch.source(), source, Instant::now());
         } else {
-            work.plain(Vec::new(), &mut pieces);
+            work.plain(PlainRecords::new(), &mut pieces);
         }
         pieces.extend(work.late_exemplars());
         // With very long labels, a record is larger than a request may be.
@@ -114,15 +115,8 @@ struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// Adds the pieces of groups of series. Only the labels of new groups are read. `is_first`: the source is new.
-    fn groups(
-        &self,
-        groups: &[KnownSamples],
-        known: &mut ByGroup<GroupRecords>,
-        is_first: bool,
-        pieces: &mut Vec<Piece>,
-    ) {
-        let similar = &self.shaping.last.similar;
+    /// Adds the pieces of groups of series. Only the labels of new groups are read.
+    fn groups(&self, groups: &[KnownSamples], known: &mut ByGroup<GroupRecords>, pieces: &mut Vec<Piece>) {
         let metadata = self.batch.shared_metadata().filter(|_| self.sends_metadata());
         let mut kept = Vec::with_capacity(groups.len());
         for group in groups {
@@ -134,20 +128,16 @@ impl Work<'_> {
                 last.message == self.message && last.places == group.points.len() && has_same_metadata
             };
             let again = known.take(group.series).filter(fits).and_then(|mut last| {
-                let again = last.records.iter_mut().map(|record| record.piece(&samples, similar));
+                let again = last.records.iter_mut().map(|record| record.piece(&samples));
                 pieces.extend(again.collect::<Result<Vec<_>, Unfit>>().ok()?.into_iter().flatten());
                 last.records.retain(|record| !record.has_ended());
                 Some(last.records)
             });
             let records = again.unwrap_or_else(|| {
                 let mut records = self.encode_group(group);
-                for record in &mut records {
-                    pieces.extend(record.first_piece(&samples).expect(OWN_SAMPLES));
-                    // The first series of a source mostly stay, and similar sources share them once they are prepared.
-                    if is_first {
-                        record.prepare(similar);
-                    }
-                }
+                pieces.extend(
+                    records.iter_mut().filter_map(|record| record.piece(&samples).expect(OWN_SAMPLES)),
+                );
                 records
             });
             let (places, message) = (group.points.len(), self.message);
@@ -169,8 +159,8 @@ impl Work<'_> {
             let (places, samples) = sort_by_identifier(samples);
             for run in Hashes::new(&samples).runs(self.shaping.wants.max_samples) {
                 let plain = samples[run.clone()].iter().map(|sample| Sample { extras: None, ..*sample });
-                let (body, _) = self.encode(plain, metadata);
-                records.push(Record::new(unique_fingerprint(), Places::new(&places[run]), body));
+                let request = self.prepare(plain, metadata);
+                records.push(Record::new(unique_fingerprint(), Places::new(&places[run]), request));
             }
         }
         records.shrink_to_fit();
@@ -179,7 +169,7 @@ impl Work<'_> {
 
     /// Adds the pieces of a batch whose series are recognized only by their labels. Its records begin at the same series as
     /// those of the source's last batch, so that the log can refer to these.
-    fn plain(&self, last: Vec<Record>, pieces: &mut Vec<Piece>) -> Vec<Record> {
+    fn plain(&self, mut last: PlainRecords, pieces: &mut Vec<Piece>) -> PlainRecords {
         let (_, samples) = sort_by_identifier((0..).zip(self.batch.iter()).collect());
         let points: Vec<_> = samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
         let (metadata, all) = (self.batch.metadata(), self.samples(&points));
@@ -189,34 +179,36 @@ impl Work<'_> {
             self.message,
             if self.sends_metadata() { metadata } else { &[] },
         );
-        let mut last: HashMap<u128, Record> =
-            last.into_iter().map(|record| (record.fingerprint, record)).collect();
-        let mut records = Vec::new();
+        let mut records = PlainRecords::new();
         for run in hashes.runs(self.shaping.wants.max_samples) {
             let (chunk, places) = (&samples[run.clone()], Places::Run(run.start as u32..run.end as u32));
             if chunk.iter().any(|sample| sample.extras.is_some()) {
-                let (body, items) = self.encode(chunk.iter().copied(), metadata);
-                let newest_ms = chunk.iter().map(|sample| sample.timestamp_ms).max().unwrap_or(i64::MIN);
-                pieces.extend((items > 0).then(|| Piece { items, newest_ms, ..self.piece(body) }));
+                pieces.extend(self.complete_piece(chunk, None));
                 continue;
             }
-            let fingerprint = hashes.fingerprint(run, context);
-            let (piece, record) = match last.remove(&fingerprint) {
-                Some(mut record) => {
-                    record.move_to(places);
-                    (record.piece(&all, &self.shaping.last.similar), record)
-                }
+            let fingerprint = hashes.fingerprint(run.clone(), context);
+            // Series are prepared when they come again, because some sources never repeat them.
+            let mut record = last.remove(&fingerprint).map(|record| match record {
+                Some(record) => record.moved_to(places),
+                None => Record::new(fingerprint, places, self.prepare(chunk.iter().copied(), metadata)),
+            });
+            pieces.extend(match &mut record {
+                Some(record) => record.piece(&all).expect(OWN_SAMPLES),
                 None => {
-                    let mut record =
-                        Record::new(fingerprint, places, self.encode(chunk.iter().copied(), metadata).0);
-                    (record.first_piece(&all), record)
+                    let points = raw_samples(&points[run], &Changes::default()).into();
+                    self.complete_piece(chunk, Some(Series { fingerprint, points }))
                 }
-            };
-            pieces.extend(piece.expect(OWN_SAMPLES));
-            records.push(record);
+            });
+            records.insert(fingerprint, record);
         }
-        records.shrink_to_fit();
         records
+    }
+
+    /// Encodes samples without keeping their series. `None`: the endpoint gets none of them.
+    fn complete_piece(&self, samples: &[Sample<'_>], series: Option<Series>) -> Option<Piece> {
+        let (plain, items) = self.encode(samples.iter().copied(), self.batch.metadata());
+        let newest_ms = samples.iter().map(|sample| sample.timestamp_ms).max()?;
+        (items > 0).then(|| Piece { items, newest_ms, series, ..self.piece(compress(&plain).into()) })
     }
 
     fn late_exemplars(&self) -> Option<Piece> {
@@ -228,14 +220,28 @@ impl Work<'_> {
         (!plain.is_empty()).then(|| self.piece(compress(&plain).into()))
     }
 
-    /// Returns the compressed request and the number of its samples.
-    fn encode<'s>(&self, samples: impl Iterator<Item = Sample<'s>>, metadata: &[Metadata]) -> (Bytes, u32) {
+    /// Prepares the request of at least one sample. None of them is a histogram.
+    fn prepare<'s>(
+        &self,
+        samples: impl Iterator<Item = Sample<'s>>,
+        metadata: &[Metadata],
+    ) -> PreparedRequest {
+        let (plain, _) = self.encode(samples, metadata);
+        self.shaping
+            .last
+            .similar
+            .prepare_plain(&plain)
+            .expect("the encoder has written a series for each sample")
+    }
+
+    /// Returns the uncompressed request and the number of its samples.
+    fn encode<'s>(&self, samples: impl Iterator<Item = Sample<'s>>, metadata: &[Metadata]) -> (Vec<u8>, u32) {
         let (metadata, mut plain) = (if self.sends_metadata() { metadata } else { &[] }, Vec::new());
         let items = match self.message {
             Message::First => self.shaping.first.encode(samples, &mut plain),
             Message::Second => self.shaping.second.encode(samples, metadata, &mut plain),
         };
-        (compress(&plain).into(), items)
+        (plain, items)
     }
 
     /// Returns true if records have the metadata of their series.

@@ -9,7 +9,9 @@ use super::*;
 use alloy_formats::telemetry::{
     Exemplar, Extras, HistogramCounts, KnownSamples, NativeHistogram, ResetHint, STALE_NAN, SeriesId,
 };
-use alloy_formats::{RemoteWriteVersion, decompress, read_remote_write};
+use alloy_formats::{
+    RemoteWriteVersion, decompress, pack_difference, read_remote_write, reference_samples, unpack_difference,
+};
 use alloy_testing::Random;
 
 const ARGUMENTS: [&str; 4] = [
@@ -134,7 +136,7 @@ fn check(seed: u64) -> (usize, usize) {
     sources.iter_mut().for_each(|source| source.add_series(if seed.is_multiple_of(8) { 400 } else { 30 }));
     let (mut index, mut message, mut time_ms) =
         (random.index(ARGUMENTS.len()), Message::First, 1_700_000_000_000);
-    let (mut cached, mut bases) = (shaping(index), HashMap::<u128, Vec<Bytes>>::new());
+    let (mut cached, mut bases) = (shaping(index), HashMap::<u128, Vec<(Bytes, Vec<u8>)>>::new());
     let (mut unread, mut based) = (0, 0);
     for step in 0..120 {
         let (source, at) = (&mut sources[step % 3], format!("seed {seed}, step {step}"));
@@ -170,11 +172,13 @@ fn check(seed: u64) -> (usize, usize) {
             // Each earlier record with this fingerprint may be the base.
             let earlier = bases.entry(series.fingerprint).or_default();
             if !earlier.is_empty() {
-                let body = with_points(&earlier[random.index(earlier.len())], &series.points).expect(&at);
+                let (base, reference) = &earlier[random.index(earlier.len())];
+                let stored = pack_difference(reference, &series.points).expect(&at);
+                let body = with_points(base, &unpack_difference(reference, &stored).expect(&at)).expect(&at);
                 assert_eq!(content(&body, message), content(&piece.body, message), "{at}");
                 based += 1;
             }
-            earlier.push(piece.body.clone());
+            earlier.push((piece.body.clone(), reference_samples(&series.points).expect(&at)));
         }
     }
     (unread, based)
