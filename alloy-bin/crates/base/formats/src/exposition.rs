@@ -85,7 +85,7 @@ pub fn parse_text_into<'b>(
     let (mut start, mut metric_type) = (0, MetricType::Unknown);
     loop {
         let rest = &body[start..];
-        let (text, comment) = match std::str::from_utf8(rest) {
+        let (text, comment) = match simdutf8::compat::from_utf8(rest) {
             Ok(text) => (text, None),
             Err(error) => {
                 let broken = error.valid_up_to();
@@ -171,8 +171,14 @@ impl<'b> Scanner<'b> {
     }
 
     /// Reads the rest of a line after its name and labels.
-    #[inline]
+    #[inline(always)]
     fn point(&mut self) -> Result<Point, Expected> {
+        if let [b' ', rest @ ..] = &self.bytes[self.at..]
+            && let Some((value, [b'\n', behind @ ..])) = whole(rest)
+        {
+            self.at = self.bytes.len() - behind.len();
+            return Ok((value, None, None));
+        }
         let value = self.value()?;
         if self.take(b'\n') {
             return Ok((value, None, None));
@@ -300,7 +306,7 @@ impl<'b> Scanner<'b> {
     fn value(&mut self) -> Result<f64, Expected> {
         self.gap()?;
         let start = self.at;
-        let value = number(self.token().as_bytes());
+        let value = number(self.token());
         if value.is_none() {
             self.at = start;
         }
@@ -453,22 +459,22 @@ fn token(rest: &[u8]) -> &[u8] {
 }
 
 /// Parses the value of a sample.
-fn number(token: &[u8]) -> Option<f64> {
-    if let Some(value) = whole(token) {
+fn number(token: &str) -> Option<f64> {
+    if let Some((value, [])) = whole(token.as_bytes()) {
         return Some(value);
     }
-    let value: f64 = std::str::from_utf8(token).ok()?.parse().ok()?;
+    let value: f64 = token.parse().ok()?;
     Some(if value.is_nan() { NORMAL_NAN } else { value })
 }
 
 /// Parses a whole number of at most 15 digits, which a double represents exactly. Most values are
-/// such numbers.
-fn whole(digits: &[u8]) -> Option<f64> {
-    if digits.is_empty() || digits.len() > 15 {
-        return None;
-    }
-    let add = |sum: u64, digit: &u8| digit.is_ascii_digit().then(|| sum * 10 + u64::from(digit - b'0'));
-    Some(digits.iter().try_fold(0, add)? as f64)
+/// such numbers. Returns it with the bytes that follow.
+#[inline(always)]
+fn whole(text: &[u8]) -> Option<(f64, &[u8])> {
+    let digits = text.iter().take(15).take_while(|byte| byte.is_ascii_digit());
+    let (sum, count) =
+        digits.fold((0, 0), |(sum, count), digit| (sum * 10 + i64::from(digit - b'0'), count + 1));
+    (count > 0).then(|| (sum as f64, &text[count..]))
 }
 
 /// Converts OpenMetrics timestamps, which are seconds with a fraction. Fractions of a millisecond

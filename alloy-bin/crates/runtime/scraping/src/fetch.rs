@@ -21,6 +21,8 @@ const LIGHT_SAMPLES: usize = 50_000;
 const SAMPLE_BYTES: usize = 32;
 /// The forms in which the samples of a page are in memory: decoded, and encoded.
 const COPIES: usize = 2;
+/// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.
+const GROWTH_MAX: usize = 8;
 
 /// Fetches pages for all targets of a component.
 #[derive(Clone)]
@@ -69,6 +71,11 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    /// Returns the size of the page before it is decompressed.
+    pub(super) fn received_bytes(&self) -> usize {
+        self.body.len()
+    }
+
     /// Decompresses the page and passes it to `read`, as soon as the memory budget has room for the page and its samples. Each
     /// sample gets `label_bytes` of the target's labels. `last_samples` is the number of samples on the target's last page. The
     /// result contains the reservation for the samples.
@@ -152,13 +159,30 @@ impl Fetcher {
 
     /// Gets the page. The error is a human-readable text.
     pub async fn fetch(&self, url: &Uri, accept: &str, limits: &Limits) -> anyhow::Result<Fetched> {
-        match tokio::time::timeout(limits.timeout, self.get(url, accept, limits)).await {
+        self.fetch_again(url, accept, limits, 0).await
+    }
+
+    /// Does the same for a target whose last page had this number of [`Fetched::received_bytes`].
+    pub(super) async fn fetch_again(
+        &self,
+        url: &Uri,
+        accept: &str,
+        limits: &Limits,
+        last_bytes: usize,
+    ) -> anyhow::Result<Fetched> {
+        match tokio::time::timeout(limits.timeout, self.get(url, accept, limits, last_bytes)).await {
             Ok(result) => result,
             Err(_) => bail!("no complete answer within {:?} (scrape_timeout)", limits.timeout),
         }
     }
 
-    async fn get(&self, url: &Uri, accept: &str, limits: &Limits) -> anyhow::Result<Fetched> {
+    async fn get(
+        &self,
+        url: &Uri,
+        accept: &str,
+        limits: &Limits,
+        last_bytes: usize,
+    ) -> anyhow::Result<Fetched> {
         let mut request = Request::new(Bytes::new());
         *request.uri_mut() = url.clone();
         let encoding = match limits.compression {
@@ -187,7 +211,10 @@ impl Fetcher {
                 return Err(TooLarge(limits.body_bytes).into());
             }
             if length > body.capacity() {
-                let capacity = length.max(2 * body.capacity()).min(limits.body_bytes);
+                // Each step copies the body. A target that hangs holds at most so many times what it has sent.
+                let usual = (last_bytes + last_bytes / 16).min(GROWTH_MAX * length);
+                let capacity = if usual >= length { usual } else { length.max(2 * body.capacity()) };
+                let capacity = capacity.min(limits.body_bytes);
                 in_flight.grow(capacity - body.capacity()).await;
                 body.reserve_exact(capacity - body.len());
             }

@@ -7,9 +7,9 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use super::page::{LabelsOf, Line, Reading};
 use alloy_formats::SharedValues;
-use alloy_formats::telemetry::{ReadSeries, SeriesId};
+use alloy_formats::telemetry::{ReadSeries, SampleBatch, SeriesId};
 
-/// The part of a group's text whose labels are in memory at once while its fingerprints are computed. Tests have short pages.
+/// The part of a group's text that is in memory at once while its labels are read. Tests have short pages.
 const PART_BYTES: u64 = if cfg!(test) { 100 } else { 128 << 10 };
 const OWN_TEXT: &str = "this process has compressed the text";
 
@@ -66,7 +66,22 @@ impl Group {
     /// Returns the function that makes the labels of all places.
     pub(super) fn read(&self) -> ReadSeries {
         let (lines, labels_of, own) = (self.lines.clone(), self.labels_of.clone(), self.own);
-        Arc::new(move || labels_of(&lines.text(), own))
+        Arc::new(move || {
+            let mut all = labels_of(b"", &[]);
+            let add = |all: &mut SampleBatch, text: &[u8], own: &[&str]| {
+                labels_of(text, own).iter().for_each(|series| all.push_as(series.labels, &series));
+            };
+            lines.for_each_part(|text| {
+                let is_first = all.is_empty();
+                add(&mut all, text, &[]);
+                if is_first && text.len() < lines.text_bytes {
+                    // A batch that grows step by step would be in memory twice. The other lines may be longer or shorter.
+                    all.reserve_times((lines.text_bytes / text.len()).min(lines.series / all.len().max(1)));
+                }
+            });
+            add(&mut all, b"", own);
+            all
+        })
     }
 
     /// Returns the fingerprint of each series.

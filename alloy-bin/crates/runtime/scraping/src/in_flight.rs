@@ -1,7 +1,7 @@
 //! The part of the agent's memory budget that all pages may take while they are being received.
 //!
 //! A page takes memory from the budget as it grows, never in advance: a target that hangs holds
-//! only as much as it has sent. When the budget is used up, one page at a time may exceed it, and
+//! only a small multiple of what it has sent. When the budget is used up, one page at a time may exceed it, and
 //! the others wait for their turn or for memory that other pages return. So pages that wait for
 //! each other always finish in the end, and the memory is limited to the budget and one page. The
 //! page that exceeds the budget may not hang: if it does, its scrape fails.

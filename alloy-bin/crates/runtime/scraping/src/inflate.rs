@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::Context;
 use bytes::Bytes;
 use libdeflater::Decompressor;
+use memmap2::MmapMut;
 
 use super::fetch::TooLarge;
 use alloy_formats::{Compression, UnpackError, unpack_within};
@@ -52,15 +53,12 @@ pub(super) fn with_inflated_within<R>(
     let mut buffers = last.unwrap_or_else(|| Buffers { inflater: Decompressor::new(), page: Vec::new() });
     let Buffers { inflater, page } = &mut buffers;
     let result = match at_once(inflater, packed, limit, may_grow_to, page) {
-        Some(length) => Ok(read(&page[..length])),
+        Some(mut page) => Ok(read(page.bytes())),
         None => {
             *page = Vec::new();
             stream(packed, limit, may_grow_to).map(|page| read(&page))
         }
     };
-    if page.len() > KEPT_BYTES_MAX {
-        *page = Vec::new();
-    }
     let mut kept = kept();
     if kept.len() < KEPT_MAX {
         kept.push(buffers);
@@ -68,15 +66,45 @@ pub(super) fn with_inflated_within<R>(
     result
 }
 
-/// Decompresses the page into the beginning of `page` and returns its length. `None`: the page has
-/// to be decompressed as a stream.
-fn at_once(
+/// The memory of a decompressed page.
+enum Page<'a> {
+    Kept(&'a mut [u8]),
+    Mapped(MmapMut),
+}
+
+impl<'a> Page<'a> {
+    /// Returns memory of this length, which is the beginning of `kept` unless it is large.
+    fn new(length: usize, kept: &'a mut Vec<u8>) -> Option<Self> {
+        if length > KEPT_BYTES_MAX {
+            let map = MmapMut::map_anon(length).ok()?;
+            // A fault for each 4 KiB takes a quarter as long as decompressing. Without huge pages, the memory works all the same.
+            #[cfg(target_os = "linux")]
+            let _ = map.advise(memmap2::Advice::HugePage);
+            return Some(Page::Mapped(map));
+        }
+        if kept.len() < length {
+            // New memory has zeros already, and the last page need not be copied.
+            *kept = vec![0; length];
+        }
+        Some(Page::Kept(&mut kept[..length]))
+    }
+
+    fn bytes(&mut self) -> &mut [u8] {
+        match self {
+            Page::Kept(bytes) => bytes,
+            Page::Mapped(map) => map,
+        }
+    }
+}
+
+/// Decompresses the page, into `kept` if it is not large. `None`: it has to be decompressed as a stream.
+fn at_once<'a>(
     inflater: &mut Decompressor,
     packed: &[u8],
     limit: usize,
     may_grow_to: &mut dyn FnMut(usize) -> bool,
-    page: &mut Vec<u8>,
-) -> Option<usize> {
+    kept: &'a mut Vec<u8>,
+) -> Option<Page<'a>> {
     /// The beginning of a header without flags (magic number, deflate): only a time and two hints
     /// are between these bytes and the data.
     const PLAIN_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
@@ -90,13 +118,9 @@ fn at_once(
     if length >= limit || length > deflated.len().saturating_mul(RATIO_MAX) || !may_grow_to(length) {
         return None;
     }
-    if page.len() < length {
-        // New memory has zeros already, and the last page need not be copied.
-        *page = vec![0; length];
-    }
-    let page = &mut page[..length];
-    let unpacked = inflater.deflate_decompress(deflated, page).ok()?;
-    (unpacked == length && crc32fast::hash(page) == u32::from_le_bytes(*checksum)).then_some(length)
+    let mut page = Page::new(length, kept)?;
+    let unpacked = inflater.deflate_decompress(deflated, page.bytes()).ok()?;
+    (unpacked == length && crc32fast::hash(page.bytes()) == u32::from_le_bytes(*checksum)).then_some(page)
 }
 
 fn stream(packed: &[u8], limit: usize, may_grow_to: &mut dyn FnMut(usize) -> bool) -> anyhow::Result<Bytes> {
@@ -146,6 +170,15 @@ mod tests {
         bomb[promise..].copy_from_slice(&u32::MAX.to_le_bytes());
         assert!(unpack(&bomb, usize::MAX).is_err(), "nobody believes in 4 GiB");
         assert!(unpack(b"no gzip", 100).is_err());
+    }
+
+    #[test]
+    fn a_large_page_is_not_kept() {
+        let page = b"a 1\n".repeat(KEPT_BYTES_MAX / 4 + 1);
+        let (packed, mut kept) = (pack(GzBuilder::new(), &page), Vec::new());
+        let unpacked = at_once(&mut Decompressor::new(), &packed, usize::MAX, &mut |_| true, &mut kept);
+        assert!(unpacked.expect("one member").bytes() == page);
+        assert_eq!(kept.capacity(), 0);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use alloy_formats::telemetry::{KnownSamples, Metadata, STALE_NAN, SampleBatch};
 /// A group with fewer lines is small: it does not fill a record of the log.
 const SMALL_LINES: usize = 384;
 /// Maximum number of small groups. Each costs some 60 bytes of log for each scrape; joining them costs their labels.
-const SMALL_GROUPS_MAX: usize = 8;
+const SMALL_GROUPS_MAX: usize = 16;
 /// The number of pages without a change after which small groups are joined, and fingerprints are forgotten.
 const CALM_PAGES: u8 = 32;
 

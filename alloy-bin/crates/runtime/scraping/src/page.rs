@@ -204,10 +204,6 @@ impl Reading<'_> {
             let (mut batch, mut shapes) = (SampleBatch::new(lane), Shapes::new(&target, policy));
             let parsed = parse_text(text, TextFormat::Prometheus, &mut |item| {
                 let Item::Series(series) = item else { return };
-                if batch.len() == FIRST_SAMPLES {
-                    let read = series.text.as_ptr().addr() - text.as_ptr().addr();
-                    batch.reserve_times((text.len() / read).min(ROOM_TIMES_MAX));
-                }
                 let Ok(shape) = shapes.of(series.labels) else {
                     unreachable!("the series was accepted before")
                 };
@@ -240,11 +236,6 @@ impl Reading<'_> {
         if limit > 0 && samples > limit { Err(PageError::TooMany(limit)) } else { Ok(()) }
     }
 }
-
-/// After this number of series, a batch gets the room that the rest of the text probably needs.
-const FIRST_SAMPLES: usize = 64;
-/// The batch gets room for at most this many times its first series: the other lines may be much longer.
-const ROOM_TIMES_MAX: usize = 1000;
 
 /// Returns the known lines that have to be read as new ones. These include those whose series a new line has too.
 fn conflicts(reader: &Reader<'_, '_>) -> Vec<Position> {

@@ -263,6 +263,8 @@ struct TargetScraper {
     /// Set if the members of a cluster share the target.
     shared: Option<Box<SharedTarget>>,
     failing: bool,
+    /// The size of the last page as it was received.
+    received_bytes: u32,
     /// The memory for the samples of the page that was just read. The box keeps a waiting target small.
     memory: Option<Box<Reservation>>,
 }
@@ -285,6 +287,7 @@ impl TargetScraper {
             shared: None,
             memory: None,
             failing: false,
+            received_bytes: 0,
         }
     }
 
@@ -407,7 +410,9 @@ impl TargetScraper {
             bail!("{refusal}");
         }
         let url = self.spec.url.as_ref().map_err(Clone::clone)?;
-        let fetched = self.fetcher.fetch(url, &self.settings.accept, &self.settings.limits).await?;
+        let Settings { accept, limits, .. } = &*self.settings;
+        let fetched = self.fetcher.fetch_again(url, accept, limits, self.received_bytes as usize).await?;
+        self.received_bytes = u32::try_from(fetched.received_bytes()).unwrap_or(u32::MAX);
         let content_type = fetched.content_type.as_deref();
         let reading = reading(&self.spec, &self.settings, time_ms);
         let read = |page: &[u8]| -> anyhow::Result<_> {

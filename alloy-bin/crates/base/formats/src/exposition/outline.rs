@@ -145,7 +145,7 @@ impl Outline {
                 return None;
             }
             at += before_value.len() + value.len() + tail_length;
-            take(Part::Point { timestamp_ms, value: number(value)? })?;
+            take(Part::Point { timestamp_ms, value: number(std::str::from_utf8(value).ok()?)? })?;
         }
         series.next().is_none().then_some(())
     }

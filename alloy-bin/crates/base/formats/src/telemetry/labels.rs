@@ -25,7 +25,9 @@ impl Labels {
     pub fn new<N: AsRef<str>, V: AsRef<str>>(pairs: impl IntoIterator<Item = (N, V)>) -> Self {
         let mut owned: Vec<(N, V)> = pairs.into_iter().collect();
         owned.sort_by(|a, b| a.0.as_ref().cmp(b.0.as_ref()));
-        let mut packed = Vec::new();
+        // A short pair has three tags and three lengths.
+        let bytes = owned.iter().map(|(name, value)| 6 + name.as_ref().len() + value.as_ref().len());
+        let mut packed = Vec::with_capacity(bytes.sum());
         for (index, (name, value)) in owned.iter().enumerate() {
             let repeated = owned.get(index + 1).is_some_and(|next| next.0.as_ref() == name.as_ref());
             if !repeated && !value.as_ref().is_empty() {

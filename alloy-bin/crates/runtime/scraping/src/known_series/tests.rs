@@ -187,7 +187,7 @@ fn only_new_series_and_those_of_wasteful_groups_join_new_groups() {
         let groups = target.batch.groups().unwrap();
         regrouped +=
             groups.iter().filter(|group| known.insert(group.series)).map(KnownSamples::len).sum::<usize>();
-        assert!(groups.len() <= 20 && !target.batch.was_read(), "{} groups", groups.len());
+        assert!(groups.len() <= SMALL_GROUPS_MAX + 12 && !target.batch.was_read(), "{} groups", groups.len());
     }
     assert!(regrouped < 6 * SERIES, "{regrouped} series for the first page and 3,000 changes");
     let small = target.series.groups.iter().filter(|group| group.len() - group.ended.len() < SMALL_LINES);

@@ -7,6 +7,9 @@ use crate::group::Group;
 use alloy_formats::ByHash;
 use alloy_formats::telemetry::Extras;
 
+/// The most groups with whose next lines a line is compared. With more, an index of all lines takes less time.
+const COMPARED_GROUPS_MAX: usize = 24;
+
 /// The index of a group, and that of a line in it.
 pub(super) type Position = (usize, usize);
 
@@ -47,16 +50,19 @@ pub(super) struct KnownLines<'a> {
     pub(super) found: Vec<FoundSamples>,
     /// The lines that have to be read as new ones.
     excluded: &'a HashSet<Position>,
-    /// The line after the one that was found last, which mostly is the next one.
-    next: Position,
-    /// All lines by their hashes. It is made when a line is not the expected one.
+    /// For each group, the index of its next series and that of its next dropped line. Both keep their order from page to page.
+    next: Vec<[usize; 2]>,
+    /// The one of these that has led to the last line.
+    last: (usize, usize),
+    /// All lines by their hashes. It is made when a line is not the next one of any group.
     index: Option<ByHash<(u32, u32)>>,
 }
 
 impl<'a> KnownLines<'a> {
     pub(super) fn new(groups: &'a [Group], excluded: &'a HashSet<Position>) -> Self {
         let found = groups.iter().map(FoundSamples::none).collect();
-        KnownLines { groups, found, excluded, next: (0, 0), index: None }
+        let next = groups.iter().map(|group| [0, group.lines.series]).collect();
+        KnownLines { groups, found, excluded, next, last: (0, 0), index: None }
     }
 
     /// Returns true if any line can be found.
@@ -65,15 +71,44 @@ impl<'a> KnownLines<'a> {
     }
 
     /// Returns the position of the line with this text.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&mut self, line: Line) -> Option<Position> {
-        let expected = self.groups.get(self.next.0)?.lines.all.get(self.next.1);
-        let position = match expected {
-            Some(expected) if expected.id() == line.id() && self.can_find(self.next) => self.next,
-            _ => self.look_up(line)?,
-        };
-        self.next = (position.0, position.1 + 1);
-        Some(position)
+        let (number, kind) = self.last;
+        let at = *self.next.get(number)?.get(kind)?;
+        if self.is_at(line, (number, at)) {
+            self.next[number][kind] = at + 1;
+            return Some((number, at));
+        }
+        self.find_elsewhere(line)
+    }
+
+    #[cold]
+    fn find_elsewhere(&mut self, line: Line) -> Option<Position> {
+        let (number, at) = self.next_of_a_group(line).or_else(|| self.look_up(line))?;
+        self.last = (number, usize::from(at >= self.groups[number].lines.series));
+        self.next[number][self.last.1] = at + 1;
+        Some((number, at))
+    }
+
+    /// Compares the line with the next ones of each group, unless the index is faster.
+    fn next_of_a_group(&mut self, line: Line) -> Option<Position> {
+        if self.index.is_some() || self.groups.len() > COMPARED_GROUPS_MAX {
+            return None;
+        }
+        (0..self.groups.len()).find_map(|number| {
+            let series = &mut self.next[number][0];
+            *series += self.found[number].states[*series..]
+                .iter()
+                .take_while(|state| **state == State::Ended)
+                .count();
+            self.next[number].map(|at| (number, at)).into_iter().find(|position| self.is_at(line, *position))
+        })
+    }
+
+    #[inline(always)]
+    fn is_at(&self, line: Line, position @ (number, at): Position) -> bool {
+        self.groups[number].lines.all.get(at).is_some_and(|known| known.id() == line.id())
+            && self.can_find(position)
     }
 
     fn look_up(&mut self, line: Line) -> Option<Position> {
@@ -91,7 +126,7 @@ impl<'a> KnownLines<'a> {
         Some((*group as usize, *at as usize))
     }
 
-    #[inline]
+    #[inline(always)]
     fn can_find(&self, position @ (number, at): Position) -> bool {
         let group = &self.groups[number];
         !group.is_retired

@@ -14,6 +14,7 @@ static SECRET: LazyLock<Vec<u8>> = LazyLock::new(|| {
 });
 
 /// Returns a hash that differs from process to process.
+#[inline]
 pub(super) fn hash(bytes: &[u8]) -> u64 {
     XxHash3_64::oneshot_with_secret(&SECRET, bytes).expect("192 bytes are enough")
 }
