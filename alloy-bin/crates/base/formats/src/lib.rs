@@ -85,8 +85,8 @@ pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};
 pub use page_item::{Item, LabelPair, PageSink, Series, Statement};
 pub use points::{
-    Changes, pack_difference, pack_points, pack_samples, raw_samples, reference_samples, unpack_difference,
-    with_points,
+    Changes, pack_difference, pack_points, pack_samples, raw_samples, reference_of_request,
+    reference_samples, unpack_difference, with_points,
 };
 pub use prepared::{PreparedRequest, SimilarRequests};
 pub use protobuf::{delimited, put_bytes, put_varint, zigzag};

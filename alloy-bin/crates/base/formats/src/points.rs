@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 pub use self::changes::Changes;
 pub(crate) use self::changes::Extras;
-pub use self::difference::{pack_difference, reference_samples, unpack_difference};
+pub use self::difference::{pack_difference, reference_of_request, reference_samples, unpack_difference};
 use crate::PreparedRequest;
 use crate::protobuf::{put_varint, zigzag};
 use crate::wire::{unzigzag, varint};

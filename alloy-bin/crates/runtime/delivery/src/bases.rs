@@ -1,7 +1,7 @@
 //! The records whose series later records have too. A later record holds only its points, and refers
 //! to the earlier one, its *base*.
 //!
-//! A base also holds its samples as a *reference*, and later records only their difference from it.
+//! The values of a base are the *reference* for later records, which hold only their difference from it.
 //!
 //! A base is used only when the next record with its series is complete too. That record is its *copy*: it takes the
 //! place of a damaged base (`copies.rs`), so that damage costs only the samples of the damaged record.

@@ -18,24 +18,23 @@
 //! body the points for its series. The copy of a base has version 1, and in place of the origin's
 //! length its distance to the base.
 //!
-//! Version 5 is a base like version 3, and version 7 its copy. Both end with the base's samples as a *reference*, and with
-//! the length u32 of that. Version 6 is like version 4, but has only the difference of its points from the reference.
+//! Version 5 is like version 4, but has only the difference of its points from the values of the base, the *reference*.
+//! Version 6 is the copy of such a base. It ends with the reference, and with the length u32 of that.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
 use alloy_formats::telemetry::Origin;
-use alloy_formats::{pack_difference, unpack_difference};
+use alloy_formats::{pack_difference, reference_of_request, unpack_difference};
 use alloy_wal::Position;
 
 const VERSION: u8 = 1;
 const VERSION_WITH_ORIGIN: u8 = 2;
 const VERSION_WITH_FLOOR: u8 = 3;
 const VERSION_WITH_BASE: u8 = 4;
-const VERSION_WITH_REFERENCE: u8 = 5;
-const VERSION_WITH_DIFFERENCE: u8 = 6;
-const VERSION_OF_COPY_WITH_REFERENCE: u8 = 7;
+const VERSION_WITH_DIFFERENCE: u8 = 5;
+const VERSION_WITH_REFERENCE: u8 = 6;
 const HEADER_BYTES: usize = 24;
 /// The largest distance between a base and its copy, in records.
 pub(super) const COPY_DISTANCE_MAX: u64 = u16::MAX as u64;
@@ -66,7 +65,7 @@ pub struct Series {
     /// A hash of the labels. Pieces that differ only in their points have the same one.
     pub fingerprint: u128,
     /// The points, for [`Form::with_points`](crate::Form::with_points). Of [`alloy_formats::raw_samples`], the log stores only
-    /// the difference from earlier ones.
+    /// the difference from earlier ones; the body must then be the remote-write request with these samples.
     pub points: Bytes,
 }
 
@@ -105,19 +104,16 @@ impl Piece {
         let difference = reference.filter(|_| matches!(refers, Refers::Base(_)));
         let difference = difference.and_then(|reference| pack_difference(reference, points));
         let (version, position, body) = match (refers, reference) {
-            (Refers::CopyOf(_), Some(_)) if origin.is_empty() => {
-                (VERSION_OF_COPY_WITH_REFERENCE, None, &*self.body)
-            }
+            (Refers::CopyOf(_), Some(_)) if origin.is_empty() => (VERSION_WITH_REFERENCE, None, &*self.body),
             (Refers::Nothing | Refers::CopyOf(_), _) if origin.is_empty() => (VERSION, None, &*self.body),
             (Refers::Nothing | Refers::CopyOf(_), _) => (VERSION_WITH_ORIGIN, None, &*self.body),
-            (Refers::Floor(position), None) => (VERSION_WITH_FLOOR, Some(position), &*self.body),
-            (Refers::Floor(position), Some(_)) => (VERSION_WITH_REFERENCE, Some(position), &*self.body),
+            (Refers::Floor(position), _) => (VERSION_WITH_FLOOR, Some(position), &*self.body),
             (Refers::Base(position), _) => match &difference {
                 Some(difference) => (VERSION_WITH_DIFFERENCE, Some(position), difference.as_slice()),
                 None => (VERSION_WITH_BASE, Some(position), &**points),
             },
         };
-        let reference = reference.filter(|_| has_reference(version));
+        let reference = reference.filter(|_| version == VERSION_WITH_REFERENCE);
         let bytes = tenant.len() + origin.len() + body.len() + reference.map_or(0, <[u8]>::len);
         let mut record = Vec::with_capacity(HEADER_BYTES + 8 + bytes + 4);
         record.extend_from_slice(&[version, tenant.len() as u8]);
@@ -143,7 +139,7 @@ impl Piece {
         let header = record.get(..HEADER_BYTES)?;
         let origin_at = HEADER_BYTES + usize::from(header[1]);
         let origin_end = match header[0] {
-            VERSION | VERSION_OF_COPY_WITH_REFERENCE => origin_at,
+            VERSION | VERSION_WITH_REFERENCE => origin_at,
             VERSION_WITH_ORIGIN..=VERSION_WITH_DIFFERENCE => {
                 origin_at + usize::from(u16::from_le_bytes([header[2], header[3]]))
             }
@@ -151,7 +147,7 @@ impl Piece {
         };
         let position = || record.get(origin_end..)?.first_chunk().copied().map(Position::from_le_bytes);
         let (refers, body_at) = match header[0] {
-            VERSION_WITH_FLOOR | VERSION_WITH_REFERENCE => (Refers::Floor(position()?), origin_end + 8),
+            VERSION_WITH_FLOOR => (Refers::Floor(position()?), origin_end + 8),
             VERSION_WITH_BASE | VERSION_WITH_DIFFERENCE => (Refers::Base(position()?), origin_end + 8),
             _ => (copy_distance(header).map_or(Refers::Nothing, Refers::CopyOf), origin_end),
         };
@@ -197,16 +193,16 @@ pub(super) fn body_and_points(base: &Bytes, record: &Bytes) -> Option<(Bytes, By
     if record[0] != VERSION_WITH_DIFFERENCE {
         return Some((body, points));
     }
-    Some((body, unpack_difference(split_reference(base)?.1, &points)?.into()))
-}
-
-fn has_reference(version: u8) -> bool {
-    [VERSION_WITH_REFERENCE, VERSION_OF_COPY_WITH_REFERENCE].contains(&version)
+    let points = match split_reference(base)?.1 {
+        [] => unpack_difference(&reference_of_request(&body)?, &points),
+        reference => unpack_difference(reference, &points),
+    };
+    Some((body, points?.into()))
 }
 
 /// Returns the record without its reference, and the reference, which may be empty.
 fn split_reference(record: &[u8]) -> Option<(&[u8], &[u8])> {
-    if !has_reference(*record.first()?) {
+    if *record.first()? != VERSION_WITH_REFERENCE {
         return Some((record, &[]));
     }
     let (rest, length) = record.split_last_chunk()?;
@@ -219,7 +215,7 @@ pub(super) fn base_of_copy(record: &[u8], position: Position) -> Option<Position
 }
 
 fn copy_distance(record: &[u8]) -> Option<u16> {
-    let [VERSION | VERSION_OF_COPY_WITH_REFERENCE, _, low, high, ..] = *record else { return None };
+    let [VERSION | VERSION_WITH_REFERENCE, _, low, high, ..] = *record else { return None };
     Some(u16::from_le_bytes([low, high])).filter(|distance| *distance > 0)
 }
 
@@ -252,7 +248,10 @@ fn decode_origin(mut bytes: Bytes) -> Option<Origin> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloy_formats::{Changes, hex, pack_samples, raw_samples, reference_samples};
+    use alloy_formats::telemetry::{Labels, SampleBatch};
+    use alloy_formats::{
+        Changes, RemoteWriteEncoder, compress, hex, pack_samples, raw_samples, reference_samples,
+    };
 
     #[test]
     fn a_piece_comes_back_and_a_stranger_does_not() {
@@ -307,16 +306,20 @@ mod tests {
     /// The bytes are those that this version has written. Later versions must still read them.
     #[test]
     fn a_difference_is_read_with_its_base_or_the_copy() {
-        let points = |time: i64, second: f64| [(time, 70_000.0), (time, second), (time, second)];
-        let piece = |points: &[(i64, f64)], changes: &Changes<'_>, body: &'static str| {
-            let series = Some(Series { fingerprint: 1, points: raw_samples(points, changes).into() });
-            Piece { lane: 2, items: 3, newest_ms: 4, tenant: None, origin: None, series, body: body.into() }
+        let piece = |time: i64, values: &[f64], ended: &[u32]| {
+            let (mut batch, mut plain) = (SampleBatch::new(0), Vec::new());
+            values.iter().for_each(|value| batch.push([("__name__", "a")], time, *value));
+            RemoteWriteEncoder::new(&Labels::new::<&str, &str>([])).encode(batch.iter(), &mut plain);
+            let points: Vec<_> = values.iter().map(|value| (time, *value)).collect();
+            let changes = Changes { ended, extras: Vec::new() };
+            let series = Some(Series { fingerprint: 1, points: raw_samples(&points, &changes).into() });
+            let body = compress(&plain).into();
+            let piece = Piece { lane: 2, items: 3, newest_ms: 4, tenant: None, origin: None, series, body };
+            (piece, Bytes::from(pack_samples(&points, &changes)))
         };
-        let (first, ended) =
-            (piece(&[&points(5, 0.5)[..], &[(5, 9.0)]].concat(), &Changes::default(), "base"), [3]);
+        let (first, _) = piece(5, &[70_000.0, 0.5, 0.5, 9.0], &[]);
+        let (later, expected) = piece(6, &[70_000.0, 0.75, 0.75], &[3]);
         let reference = reference_samples(&first.series.as_ref().unwrap().points).unwrap();
-        let changes = Changes { ended: &ended, extras: Vec::new() };
-        let later = piece(&points(6, 0.75), &changes, "copy");
         let records = [(&first, Refers::Floor(1)), (&later, Refers::CopyOf(9)), (&later, Refers::Base(1))];
         let [base, copy, difference] = records.map(|(piece, refers)| {
             let record = Bytes::from(piece.encode_with(refers, Some(&reference)));
@@ -324,13 +327,12 @@ mod tests {
             record
         });
         let (header, stored) =
-            ("0300000002000000000000000400000000000000", "040a0482e02202880a00c0100c000000");
-        assert_eq!(hex(&base), format!("05000000{header}010000000000000062617365{stored}"));
-        assert_eq!(hex(&copy), format!("07000900{header}636f7079{stored}"));
-        assert_eq!(hex(&difference), format!("06000000{header}0100000000000000030c0300d032400103"));
-        let expected = Bytes::from(pack_samples(&points(6, 0.75), &changes));
-        assert_eq!(body_and_points(&base, &difference), Some(("base".into(), expected.clone())));
-        assert_eq!(body_and_points(&copy, &difference), Some(("copy".into(), expected)));
+            ("0300000002000000000000000400000000000000", "04000482e02202880a00c0100c000000");
+        assert_eq!(base, first.encode(Refers::Floor(1)));
+        assert_eq!(hex(&copy), format!("06000900{header}{}{stored}", hex(&later.body)));
+        assert_eq!(hex(&difference), format!("05000000{header}0100000000000000030c0300d032400103"));
+        assert_eq!(body_and_points(&base, &difference), Some((first.body, expected.clone())));
+        assert_eq!(body_and_points(&copy, &difference), Some((later.body, expected)));
         assert_eq!(base_of_copy(&copy, 10), Some(1));
     }
 }

@@ -1,34 +1,65 @@
-//! Packs samples as their difference from earlier samples of the same series, the *reference*. Most series keep their value,
+//! Packs samples as their difference from the values of an earlier request, the *reference*. Most series keep their value,
 //! and counters grow by far less than their value.
 //!
 //! ```text
-//! difference: number of samples | times | values | changes, without the ended series of the reference
+//! difference: number of samples | times | values | changes
 //! values:     00rrrrrr                  r + 1 values that are the same as in the reference
 //!             01rrrrrr                  r + 1 values that are the same as the one before them
 //!             1dsssbbb | b + 1 bytes    as in `points.rs`; with d = 1, the difference to the reference
 //! ```
 
 use super::{Samples, VALUE, changes, pack_points, put_times, put_value, take_times, take_value};
+use crate::proto::{write_v1, write_v2};
 use crate::protobuf::put_varint;
+use crate::remote_write::labels_len;
+use crate::wire::Fields;
+use crate::{decompress, is_remote_write_2};
 
 /// The mark of a run of values that are the same as the one before them.
 const REPEATED: u8 = 0x40;
 /// The bits of a run's length, less one.
 const RUN_BITS: u8 = 0x3f;
 
-/// Returns the reference for later samples of these series. `None`: the samples are not from [`raw_samples`](super::raw_samples).
+/// Returns the values of these samples as a reference for later ones. A histogram has the value 0. `None`: the samples are not
+/// from [`raw_samples`](super::raw_samples).
 pub fn reference_samples(raw: &[u8]) -> Option<Vec<u8>> {
     let samples = Samples::read_raw(raw)?;
-    let mut packed = pack_points(&samples.points);
-    changes::put(&mut packed, &samples.ended, &[]);
-    Some(packed)
+    let mut points: Vec<_> = samples.points.iter().map(|(_, value)| (0, *value)).collect();
+    for extras in samples.extras(0)?.iter().filter(|extras| extras.has_histogram) {
+        points.get_mut(extras.index)?.1 = 0.0;
+    }
+    Some(pack_points(&points))
+}
+
+/// Returns the same for the compressed request (1.0 or 2.0) that has these samples. `None`: it is damaged.
+pub fn reference_of_request(body: &[u8]) -> Option<Vec<u8>> {
+    let (series, histograms) = if is_remote_write_2(body) {
+        (write_v2::request::TIMESERIES, write_v2::time_series::HISTOGRAMS)
+    } else {
+        (write_v1::write_request::TIMESERIES, write_v1::time_series::HISTOGRAMS)
+    };
+    let (plain, mut points) = (decompress(body)?, Vec::new());
+    for field in Fields::whole(&plain) {
+        let Some(series) = Some(field?).filter(|field| field.number == series) else { continue };
+        for item in Fields::whole(&series.content()?[labels_len(series.content()?)..]) {
+            let item = item?;
+            if item.number == write_v1::time_series::SAMPLES {
+                let value = Fields::of(item.content()?)
+                    .flatten()
+                    .find(|(number, _)| *number == write_v1::sample::VALUE);
+                points.push((0, value.map_or(Ok(0.0), |(_, value)| value.double()).ok()?));
+            } else if item.number == histograms {
+                points.push((0, 0.0));
+            }
+        }
+    }
+    Some(pack_points(&points))
 }
 
 /// Packs the difference of samples from a reference. `None`: they are not from [`raw_samples`](super::raw_samples), or have
 /// other series.
 pub fn pack_difference(reference: &[u8], raw: &[u8]) -> Option<Vec<u8>> {
     let (reference, samples) = (Samples::unpack(reference)?, Samples::read_raw(raw)?);
-    let ended = samples.ended.strip_prefix(reference.ended.as_slice())?;
     let mut packed = Vec::with_capacity(16 + samples.points.len() * 3 + samples.extras.len());
     put_varint(&mut packed, samples.points.len() as u64);
     put_times(&mut packed, &samples.points);
@@ -44,7 +75,7 @@ pub fn pack_difference(reference: &[u8], raw: &[u8]) -> Option<Vec<u8>> {
         }
         (run, before) = (kind, value);
     }
-    changes::put(&mut packed, ended, samples.extras);
+    changes::put(&mut packed, &samples.ended, samples.extras);
     Some(packed)
 }
 
@@ -53,7 +84,7 @@ pub fn unpack_difference(reference: &[u8], mut difference: &[u8]) -> Option<Vec<
     let (reference, points) = (Samples::unpack(reference)?, take_times(&mut difference)?);
     let mut values = difference;
     skip_values(&mut difference, points.len())?;
-    let ended = [reference.ended.clone(), changes::take_ended(&mut difference)?].concat();
+    let ended = changes::take_ended(&mut difference)?;
     let mut samples = Samples { points, ended, extras: difference };
     let earlier = values_for(&reference, &samples)?;
     // The kind of the current run, and the number of its values that are left.
@@ -131,7 +162,7 @@ mod tests {
         let raw = |count: usize, ended| raw_samples(&points[..count], &Changes { ended, extras: Vec::new() });
         let reference = reference_samples(&raw(2, &[1])).unwrap();
         assert!(pack_difference(&reference, &raw(1, &[1, 0])).is_some());
-        for other in [raw(3, &[]), raw(3, &[1]), raw(2, &[0]), raw(1, &[1, 1]), raw(1, &[1, 3])] {
+        for other in [raw(3, &[]), raw(3, &[1]), raw(1, &[1, 1]), raw(1, &[1, 3])] {
             assert_eq!(pack_difference(&reference, &other), None);
         }
         assert_eq!(reference_samples(&pack_points(&points)), None);

@@ -10,7 +10,8 @@ use alloy_formats::telemetry::{
     Exemplar, Extras, HistogramCounts, KnownSamples, NativeHistogram, ResetHint, STALE_NAN, SeriesId,
 };
 use alloy_formats::{
-    RemoteWriteVersion, decompress, pack_difference, read_remote_write, reference_samples, unpack_difference,
+    RemoteWriteVersion, decompress, pack_difference, read_remote_write, reference_of_request,
+    reference_samples, unpack_difference,
 };
 use alloy_testing::Random;
 
@@ -173,6 +174,7 @@ fn check(seed: u64) -> (usize, usize) {
             let earlier = bases.entry(series.fingerprint).or_default();
             if !earlier.is_empty() {
                 let (base, reference) = &earlier[random.index(earlier.len())];
+                assert_eq!(reference_of_request(base).as_ref(), Some(reference), "{at}");
                 let stored = pack_difference(reference, &series.points).expect(&at);
                 let body = with_points(base, &unpack_difference(reference, &stored).expect(&at)).expect(&at);
                 assert_eq!(content(&body, message), content(&piece.body, message), "{at}");
