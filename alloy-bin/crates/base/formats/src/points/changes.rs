@@ -75,7 +75,7 @@ pub(crate) struct AllExtras {
     pub(crate) symbols: Vec<u8>,
     next_symbol: u64,
     fields: Vec<u8>,
-    /// For each sample with extras: its index, whether it is a histogram, and its part of `fields`.
+    /// The samples with extras. Each has its index, a flag that is true for a histogram, and its range in `fields`.
     samples: Vec<(usize, bool, Range<usize>)>,
 }
 

@@ -13,7 +13,7 @@ const REPEAT_MIN: usize = 5;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Texts {
     bytes: Box<[u8]>,
-    /// For each text, its end in `bytes` and the end of its `repeats`.
+    /// The end of each text in `bytes`, and the end of its entries in `repeats`.
     ends: Box<[(u32, u32)]>,
     repeats: Box<[Repeat]>,
 }

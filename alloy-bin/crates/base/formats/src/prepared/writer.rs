@@ -89,7 +89,8 @@ struct Writer<'a> {
     parts: Vec<Part>,
     /// Earlier series, by a hash of their length and their first part.
     beginnings: [Beginning; BEGINNINGS],
-    /// For the index of a series' last part: the length of [`START`] and of the zeros that follow the part, or 0.
+    /// The number of bytes after each part that a later sample can copy: [`START`] and the value's low zeros. It is 0 if no
+    /// sample with a usual time follows the part.
     sample_starts: Vec<u8>,
     /// The last series.
     series: Beginning,
@@ -100,7 +101,7 @@ struct Writer<'a> {
 #[derive(Clone, Copy)]
 struct Part {
     length: u32,
-    /// The first occurrence, or the last one at which a copy has begun. Until there is one, the position is 0.
+    /// The index and the position from which the part is copied next time. The position is 0 until the part is written.
     index: u32,
     position: u32,
 }

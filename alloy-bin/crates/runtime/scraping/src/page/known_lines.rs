@@ -50,9 +50,9 @@ pub(super) struct KnownLines<'a> {
     pub(super) found: Vec<FoundSamples>,
     /// The lines that have to be read as new ones.
     excluded: &'a HashSet<Position>,
-    /// For each group, the index of its next series and that of its next dropped line. Both keep their order from page to page.
+    /// The indices of each group's next series and next dropped line. Lines mostly keep their order from page to page.
     next: Vec<[usize; 2]>,
-    /// The one of these that has led to the last line.
+    /// The group, and the entry in its `next`, at which the last line was found.
     last: (usize, usize),
     /// All lines by their hashes. It is made when a line is not the next one of any group.
     index: Option<ByHash<(u32, u32)>>,
