@@ -7,8 +7,9 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// jemalloc's settings: two arenas instead of four for each core, threads that keep no freed buffers above 4 KiB, and
-/// memory that is given back after a second, or at once from 1 MiB on, as the buffers of large pages have it.
+/// jemalloc's settings: two arenas instead of four for each core, threads that keep few freed buffers and none above 32 KiB,
+/// no padding of large buffers, and memory that is given back after a second, or at once from 1 MiB on. Each request needs
+/// several buffers of 8 to 32 KiB; without the threads' caches for them, small pages take 8 % more CPU time.
 ///
 /// [`keep_small`] stands in for a thread of jemalloc's own, because with one, buffers above 8 MiB are kept for that
 /// second, too: a page at the limit of its size then costs 660 MiB instead of less than 600. `_RJEM_MALLOC_CONF` in the
@@ -18,8 +19,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[allow(unsafe_code)]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static SETTINGS: &[u8; 90] =
-    b"narenas:2,tcache_max:4096,dirty_decay_ms:1000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
+static SETTINGS: &[u8; 188] = b"narenas:2,\
+    tcache_max:32768,tcache_nslots_large:4,tcache_nslots_small_min:4,tcache_nslots_small_max:40,\
+    cache_oblivious:false,dirty_decay_ms:1000,muzzy_decay_ms:0,oversize_threshold:1048576\0";
 
 /// The interval at which freed memory is looked for.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
@@ -27,12 +29,31 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// Starts a thread that gives freed memory back to the system. jemalloc itself does this only while memory is
 /// allocated, so an agent that has little to do would keep what it needed before, some 10 MiB.
 pub(crate) fn keep_small() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    fix_glibc_thresholds();
     let look = || loop {
         std::thread::sleep(LOOK_INTERVAL);
         decay();
     };
     // Without the thread, the agent only needs more memory.
     let _ = std::thread::Builder::new().name("memory".to_owned()).stack_size(64 << 10).spawn(look);
+}
+
+/// Makes glibc give freed memory back from 1 MiB on, too. C libraries such as zstd allocate there, and by default each thread
+/// keeps as much as its largest buffer has had.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code)]
+fn fix_glibc_thresholds() {
+    const M_TRIM_THRESHOLD: c_int = -1;
+    const M_MMAP_THRESHOLD: c_int = -3;
+    // SAFETY: this is the signature in glibc's manual. The function takes only numbers, and refuses invalid ones. It must not
+    // run beside other threads, and `main` calls it first.
+    unsafe extern "C" {
+        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+    }
+    for threshold in [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD] {
+        mallopt(threshold, 1 << 20);
+    }
 }
 
 /// Gives the memory back that was freed longer ago than the settings say.

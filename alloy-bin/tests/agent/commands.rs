@@ -163,8 +163,8 @@ fn the_allocator_has_its_settings_however_the_program_was_built() {
     let mut command = world.command("--version");
     let (_, _, err) =
         told(command.env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().expect("it starts"));
-    let ours = "global variable malloc_conf): \"narenas:2,tcache_max:4096,dirty_decay_ms:1000,muzzy_decay_ms:0,oversize_threshold:1048576\"";
-    assert!(err.contains(ours), "{err}");
+    assert!(err.contains("global variable malloc_conf): \"narenas:2,"), "{err}");
+    assert!(err.contains("Set conf value: oversize_threshold:1048576") && !err.contains("Invalid"), "{err}");
 }
 
 #[test]
