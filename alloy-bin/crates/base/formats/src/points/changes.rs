@@ -92,16 +92,17 @@ impl Samples<'_> {
     pub(crate) fn staying(&self, series: usize) -> Option<Vec<bool>> {
         let places = self.points.len() + self.ended.len();
         let removed_before = places.checked_sub(series).filter(|_| series >= self.points.len())?;
-        if self.ended.is_empty() {
-            return Some(vec![true; series]);
+        let mut stays = vec![true; places];
+        for place in &self.ended {
+            *stays.get_mut(*place as usize).filter(|stays| **stays)? = false;
         }
-        // `None`: the earlier request does not have the series either.
-        let mut stays = vec![Some(true); places];
-        for (number, place) in self.ended.iter().enumerate() {
-            let state = stays.get_mut(*place as usize).filter(|state| **state == Some(true))?;
-            *state = (number >= removed_before).then_some(false);
+        if removed_before > 0 {
+            let mut was_there = vec![true; places];
+            self.ended[..removed_before].iter().for_each(|place| was_there[*place as usize] = false);
+            let mut was_there = was_there.into_iter();
+            stays.retain(|_| was_there.next() == Some(true));
         }
-        Some(stays.into_iter().flatten().collect())
+        Some(stays)
     }
 
     /// Reads the extras for a request with this number of symbols. Version 1.0 has none.

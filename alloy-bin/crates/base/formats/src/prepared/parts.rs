@@ -9,8 +9,8 @@ use crate::remote_write_2::Symbols;
 use crate::snappy::compress;
 use crate::wire::Fields;
 
-/// The flag on the number of a series' last part.
-pub(super) const LAST: u32 = 1 << 31;
+/// The flag on a series' last part. The number of the part stands in the bits above it.
+pub(super) const LAST: u32 = 1;
 /// The most samples times labels for each byte of a series. A sample has 18 bytes, so this allows some 140 labels.
 const SAMPLE_LABELS_MAX: usize = 8;
 
@@ -19,22 +19,43 @@ const SAMPLE_LABELS_MAX: usize = 8;
 pub(super) struct Parts {
     /// The encoded fields of each part. The numbers after these stand for the request's own texts.
     pub(super) texts: Texts,
-    /// The numbers of the parts, series by series.
-    pub(super) numbers: Box<[u32]>,
+    pub(super) numbers: Numbers,
     pub(super) series: usize,
+}
+
+/// The numbers of the parts with their flags, series by series. They take most of a request's memory.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) enum Numbers {
+    Short(Box<[u16]>),
+    /// Only requests with tens of thousands of different labels need these.
+    Long(Box<[u32]>),
+}
+
+impl Numbers {
+    fn new(numbers: &[u32]) -> Self {
+        if numbers.iter().max().is_none_or(|highest| *highest <= u16::MAX.into()) {
+            Numbers::Short(numbers.iter().map(|number| *number as u16).collect())
+        } else {
+            Numbers::Long(numbers.into())
+        }
+    }
 }
 
 impl Parts {
     /// Returns the size in memory.
     pub(super) fn bytes(&self) -> usize {
-        size_of::<Self>() + self.texts.bytes() + size_of_val(&*self.numbers)
+        let numbers = match &self.numbers {
+            Numbers::Short(numbers) => size_of_val(&**numbers),
+            Numbers::Long(numbers) => size_of_val(&**numbers),
+        };
+        size_of::<Self>() + self.texts.bytes() + numbers
     }
 }
 
 /// Reads an uncompressed request. Returns its parts, the texts that all series have, and its other fields. `None`: it is
 /// damaged, has no sample, or is longer than any request of the agent.
 pub(super) fn read(plain: &[u8]) -> Option<(Parts, Texts, Head)> {
-    u32::try_from(plain.len()).ok().filter(|bytes| *bytes < LAST)?;
+    i32::try_from(plain.len()).ok()?;
     let is_second = plain.first() == Some(&delimited(write_v2::request::SYMBOLS));
     let layout = if is_second { SECOND } else { FIRST };
     let mut labels = Labels { layout, table: Symbols::new(), numbers: Vec::new(), last: Vec::new() };
@@ -76,7 +97,7 @@ const SECOND: Layout = Layout {
 struct Labels<'a> {
     layout: Layout,
     table: Symbols,
-    /// The numbers of the labels in `table`, series by series.
+    /// The numbers of the labels in `table` with their flags, series by series.
     numbers: Vec<u32>,
     /// The labels of the last series, with their numbers. The next series has most of them at the same index.
     last: Vec<(&'a [u8], u32)>,
@@ -128,7 +149,7 @@ impl<'a> Labels<'a> {
         // Otherwise a request with many samples of many labels would take more than linear memory.
         (items * labels <= SAMPLE_LABELS_MAX * series.len()).then_some(())?;
         for _ in 0..items {
-            self.numbers.extend(self.last.iter().map(|(_, number)| number));
+            self.numbers.extend(self.last.iter().map(|(_, number)| number << 1));
             *self.numbers.last_mut()? |= LAST;
         }
         Some(())
@@ -171,13 +192,13 @@ impl<'a> Labels<'a> {
         let mut end = 0;
         for index in 0..self.numbers.len() {
             let number = self.numbers[index];
-            if let Some(part) = parts[(number & !LAST) as usize] {
-                self.numbers[end] = part;
+            if let Some(part) = parts[number as usize >> 1] {
+                self.numbers[end] = part << 1;
                 end += 1;
             }
             self.numbers[end - 1] |= number & LAST;
         }
-        (Parts { texts, numbers: self.numbers[..end].into(), series }, own)
+        (Parts { texts, numbers: Numbers::new(&self.numbers[..end]), series }, own)
     }
 
     /// Returns the occurrences of each label, and the number of series.
@@ -185,11 +206,11 @@ impl<'a> Labels<'a> {
         let none = Occurrences { count: 0, before: Neighbour::Unknown, after: Neighbour::Unknown };
         let (mut labels, mut series, mut before) = (vec![none; self.table.len()], 0, None);
         for (index, number) in self.numbers.iter().enumerate() {
-            let (is_last, number) = (number & LAST != 0, number & !LAST);
+            let (is_last, number) = (number & LAST != 0, number >> 1);
             let label = &mut labels[number as usize];
             label.count += 1;
             label.before.note(before);
-            label.after.note((!is_last).then(|| self.numbers[index + 1] & !LAST));
+            label.after.note((!is_last).then(|| self.numbers[index + 1] >> 1));
             before = (!is_last).then_some(number);
             series += usize::from(is_last);
         }

@@ -112,6 +112,21 @@ fn labels_are_copied_from_any_distance_and_have_any_length() {
 }
 
 #[test]
+fn a_request_can_have_more_parts_than_short_numbers_can_count() {
+    let series = |n: usize| Series {
+        labels: Labels::new([("n", n.to_string())]),
+        point: (NOW, n as f64),
+        exemplars: Vec::new(),
+    };
+    let all: Vec<_> = (0..33_000).chain([7, 32_999]).map(series).collect();
+    let [body, _] = bodies(&all);
+    let prepared = PreparedRequest::new(&body).expect("usual series");
+    assert!(matches!(prepared.common.parts.numbers, parts::Numbers::Long(_)));
+    let points: Vec<_> = all.iter().map(|series| series.point).collect();
+    assert!(content(&prepared.with_points(&points).expect("as many points")) == content(&body));
+}
+
+#[test]
 fn each_sample_of_a_series_is_replaced() {
     let (mut plain, first) = (Vec::new(), page("a", 1, |_| (NOW, 1.0)));
     let mut request = WriteRequest::decode(decompress(&bodies(&first)[0]).unwrap().as_slice()).unwrap();

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::PreparedRequest;
 use super::block::{Block, Word};
-use super::parts::LAST;
+use super::parts::{LAST, Numbers};
 use super::texts::Texts;
 use crate::points::{Extras, Samples};
 use crate::proto::write_v1::{sample, time_series, write_request};
@@ -33,13 +33,24 @@ const VALUE_BYTES: usize = 8;
 const TIME_BYTES: usize = 7;
 const SAMPLE_BYTES: usize = START.length + VALUE_BYTES + TIME_BYTES;
 const _: () = assert!(time_series::SAMPLES == write_v2::time_series::SAMPLES && SAMPLE_BYTES == 2 + 16);
-/// The compressed size of a series with long labels that other series have too.
-const SERIES_BYTES: usize = 28;
+/// The room for a compressed series with long labels that other series have too. Most take half of it.
+const SERIES_BYTES: usize = 48;
 /// The number of earlier series in which one with the same length and the same first part is looked for.
 const BEGINNINGS: usize = 128;
 
 /// Returns the compressed request. `None`: the samples do not fit its series.
 pub(super) fn write(request: &PreparedRequest, samples: &Samples<'_>) -> Option<Bytes> {
+    match &request.common.parts.numbers {
+        Numbers::Short(numbers) => write_series(request, numbers, samples),
+        Numbers::Long(numbers) => write_series(request, numbers, samples),
+    }
+}
+
+fn write_series<N: Copy + Into<u32>>(
+    request: &PreparedRequest,
+    numbers: &[N],
+    samples: &Samples<'_>,
+) -> Option<Bytes> {
     let (parts, head) = (&request.common.parts, &request.head);
     let stays = samples.staying(parts.series)?;
     let extras = samples.extras(head.symbols)?;
@@ -48,11 +59,11 @@ pub(super) fn write(request: &PreparedRequest, samples: &Samples<'_>) -> Option<
     let mut writer = Writer {
         block: Block::after(&head.block, capacity),
         tag: delimited(number),
-        numbers: &parts.numbers,
+        numbers,
         texts: [&parts.texts, &request.own],
         parts: Vec::with_capacity(parts.texts.len() + request.own.len()),
         beginnings: [Beginning::default(); BEGINNINGS],
-        sample_starts: vec![0; parts.numbers.len()],
+        sample_starts: vec![0; numbers.len()],
         series: Beginning::default(),
         sample: None,
     };
@@ -79,11 +90,11 @@ pub(super) fn write(request: &PreparedRequest, samples: &Samples<'_>) -> Option<
 }
 
 /// The state of a request that is being written. An *index* is one in `numbers`, and a *position* one in the uncompressed block.
-struct Writer<'a> {
+struct Writer<'a, N> {
     block: Block,
     /// The tag of a series.
     tag: u8,
-    numbers: &'a [u32],
+    numbers: &'a [N],
     /// The texts of the parts: those that similar requests share, and the request's own.
     texts: [&'a Texts; 2],
     parts: Vec<Part>,
@@ -121,13 +132,18 @@ struct Sample {
     value: u64,
 }
 
-impl<'a> Writer<'a> {
+impl<'a, N: Copy + Into<u32>> Writer<'a, N> {
+    #[inline(always)]
+    fn number(&self, index: usize) -> u32 {
+        self.numbers[index].into()
+    }
+
     /// Returns the end of the series that begins at this index, and the length of its labels.
     #[inline(always)]
     fn measure(&self, start: usize) -> (usize, usize) {
         let (mut end, mut bytes) = (start, 0);
         loop {
-            let number = self.numbers[end];
+            let number = self.number(end);
             (end, bytes) = (end + 1, bytes + self.parts[part(number)].length as usize);
             if number & LAST != 0 {
                 return (end, bytes);
@@ -172,11 +188,11 @@ impl<'a> Writer<'a> {
     fn put_length(&mut self, index: usize, length: usize) -> Option<usize> {
         let own =
             Beginning { index: index as u32, position: self.block.position() as u32, length: length as u32 };
-        let slot = (self.numbers[index] as usize * 37 + length) % BEGINNINGS;
+        let slot = (part(self.number(index)) * 37 + length) % BEGINNINGS;
         let (last, like) =
             (std::mem::replace(&mut self.series, own), std::mem::replace(&mut self.beginnings[slot], own));
         let length_bytes = varint_len(length as u64);
-        if like.length == own.length && self.numbers[like.index as usize] == self.numbers[index] {
+        if like.length == own.length && self.number(like.index as usize) == self.number(index) {
             self.block.copy(like.position as usize, 1 + length_bytes);
             return Some(like.index as usize);
         }
@@ -192,7 +208,7 @@ impl<'a> Writer<'a> {
     /// the last of them is copied.
     #[inline(always)]
     fn put_parts(&mut self, index: usize) -> (usize, Option<usize>) {
-        let (part, position) = (part(self.numbers[index]), self.block.position() as u32);
+        let (part, position) = (part(self.number(index)), self.block.position() as u32);
         let before = self.parts[part];
         self.parts[part] = Part { index: index as u32, position, ..before };
         if before.position == 0 {
@@ -201,7 +217,7 @@ impl<'a> Writer<'a> {
         }
         self.block.copy(before.position as usize, before.length as usize);
         let source = before.index as usize;
-        if (self.numbers[index] | self.numbers[source]) & LAST != 0 {
+        if (self.number(index) | self.number(source)) & LAST != 0 {
             return (index + 1, Some(source));
         }
         self.continue_copy(index + 1, source + 1)
@@ -211,8 +227,8 @@ impl<'a> Writer<'a> {
     #[inline(always)]
     fn continue_copy(&mut self, mut index: usize, mut source: usize) -> (usize, Option<usize>) {
         let mut bytes = 0;
-        while let number = self.numbers[index]
-            && number == self.numbers[source]
+        while let number = self.number(index)
+            && number == self.number(source)
         {
             (index, source, bytes) =
                 (index + 1, source + 1, bytes + self.parts[part(number)].length as usize);
@@ -280,7 +296,7 @@ impl<'a> Writer<'a> {
 }
 
 fn part(number: u32) -> usize {
-    (number & !LAST) as usize
+    number as usize >> 1
 }
 
 /// True if the time takes as many bytes as those of today, which holds from 1971 to 2109.
