@@ -27,6 +27,7 @@ use bytes::Bytes;
 
 use super::Piece;
 use super::keeper::Round;
+use super::prepared_bases::PreparedBases;
 use super::record::Refers;
 
 /// The name of the consumer that keeps the bases.
@@ -106,6 +107,7 @@ pub(super) struct State {
     bodies_bytes: usize,
     /// The floors in the records that the sender has read, with the positions of these records.
     floors: VecDeque<(Position, Position)>,
+    pub(super) prepared: PreparedBases,
 }
 
 struct Base {
@@ -292,6 +294,7 @@ impl State {
 
     /// Notes the floor in a record that the sender has read.
     pub(super) fn read_floor(&mut self, position: Position, floor: Position) {
+        self.prepared.forget_below(floor);
         if self.floors.back().is_none_or(|(at, last)| *at < position && *last < floor) {
             self.floors.push_back((position, floor));
         }

@@ -5,6 +5,7 @@
 //! | `endpoint_log.rs` | the log of one endpoint |
 //! | `bases.rs` | the series that many records have, and how long the log keeps them |
 //! | `copies.rs` | finds the copy of a damaged base |
+//! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
 //! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
 //! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
 //! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
@@ -81,6 +82,7 @@ mod otlp;
 mod owner_fence;
 mod parcel;
 mod policy;
+mod prepared_bases;
 mod reader;
 mod record;
 mod rejection;

@@ -189,15 +189,27 @@ pub(super) fn flow(record: &[u8]) -> Option<Flow> {
 /// Returns the body of the record `base`, and the points that `record` has for its series. A copy can stand for the base.
 /// `None`: one of them is damaged.
 pub(super) fn body_and_points(base: &Bytes, record: &Bytes) -> Option<(Bytes, Bytes)> {
-    let (body, points) = (Piece::decode(base)?.0.body, Piece::decode(record)?.0.body);
-    if record[0] != VERSION_WITH_DIFFERENCE {
-        return Some((body, points));
+    let points = Piece::decode(record)?.0.body;
+    if !has_difference(record) {
+        return Some((Piece::decode(base)?.0.body, points));
     }
-    let points = match split_reference(base)?.1 {
-        [] => unpack_difference(&reference_of_request(&body)?, &points),
-        reference => unpack_difference(reference, &points),
+    let (body, reference) = body_and_reference(base)?;
+    Some((body, unpack_difference(&reference, &points)?.into()))
+}
+
+/// Returns true if the record has the difference from its base in place of points.
+pub(super) fn has_difference(record: &[u8]) -> bool {
+    record.first() == Some(&VERSION_WITH_DIFFERENCE)
+}
+
+/// Returns the body and the reference of a base or its copy. `None`: it is damaged.
+pub(super) fn body_and_reference(base: &Bytes) -> Option<(Bytes, Vec<u8>)> {
+    let body = Piece::decode(base)?.0.body;
+    let reference = match split_reference(base)?.1 {
+        [] => reference_of_request(&body)?,
+        reference => reference.to_vec(),
     };
-    Some((body, points?.into()))
+    Some((body, reference))
 }
 
 /// Returns the record without its reference, and the reference, which may be empty.

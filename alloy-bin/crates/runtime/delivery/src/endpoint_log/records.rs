@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::EndpointLog;
 use crate::bases::{COMPLETE_BYTES, Limits, Link};
 use crate::keeper::Round;
-use crate::record::{Refers, body_and_points};
+use crate::prepared_bases::PreparedBase;
+use crate::record::{Refers, body_and_points, has_difference};
 use crate::{Piece, Series};
 
 impl EndpointLog {
@@ -102,7 +103,9 @@ impl EndpointLog {
         if let Some(body) = bases.lock().take_body(record.position) {
             return Some(Piece { body, ..piece });
         }
-        let complete = match self.payload(base).await {
+        let prepared = bases.lock().prepared.get(base).filter(|_| has_difference(&record.payload));
+        let read = if prepared.is_some() { Ok(None) } else { self.payload(base).await.map(Some) };
+        let complete = match read {
             Err(GapReason::Dropped) => {
                 // The age limit keeps a base for longer than the records that refer to it.
                 self.ledger.read(piece.items.into());
@@ -118,26 +121,31 @@ impl EndpointLog {
                     None => None,
                 }
             }
-            Ok(complete) => Some(complete),
+            Ok(complete) => complete,
         };
-        let (with_points, payload) = (*with_points, record.payload.clone());
+        let (with_points, payload, difference) = (*with_points, record.payload.clone(), piece.body.clone());
         let made = tokio::task::spawn_blocking(move || {
-            let (body, points) = body_and_points(&complete?, &payload)?;
-            Some((with_points(&body, &points)?, points))
+            if !has_difference(&payload) {
+                let (body, points) = body_and_points(&complete?, &payload)?;
+                return Some((with_points(&body, &points)?, points, None));
+            }
+            let prepared = prepared.or_else(|| PreparedBase::new(&complete?).map(Arc::new))?;
+            let (body, points) = prepared.body_and_points(&difference)?;
+            Some((body, points, Some(prepared)))
         });
         let made = made.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()));
-        if made.is_none() {
+        let Some((body, points, prepared)) = made else {
             self.undecodable(
                 record.position,
                 piece.items.into(),
                 "the series of a record are damaged; dropped",
             );
+            return None;
+        };
+        if let Some(prepared) = prepared {
+            bases.lock().prepared.keep(base, prepared);
         }
-        made.map(|(body, points)| Piece {
-            body,
-            series: Some(Series { fingerprint: base.into(), points }),
-            ..piece
-        })
+        Some(Piece { body, series: Some(Series { fingerprint: base.into(), points }), ..piece })
     }
 
     /// Reads a base or its copy.
