@@ -5,7 +5,10 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use crate::formats::{Histograms, Item, Outline, Statement, TextFormat, parse_protobuf, parse_text};
+use crate::formats::{
+    Histograms, Item, Outline, PagePart, PageSink, ProtobufParser, Statement, TextFormat, TextParser,
+    parse_protobuf, parse_text,
+};
 
 /// Reads the bytes as a page in every text format, with the parser and with the grammar. The grammar
 /// reads only UTF-8; for other bytes the parser just has to end.
@@ -15,6 +18,16 @@ use crate::formats::{Histograms, Item, Outline, Statement, TextFormat, parse_pro
 pub fn check_text(page: &[u8]) {
     for format in [TextFormat::Prometheus, TextFormat::OpenMetrics] {
         check_outline(page, format);
+        // Invalid UTF-8 is found before other errors in the same part.
+        let is_text = std::str::from_utf8(page).is_ok();
+        check_parts(page, || {
+            let mut parser = TextParser::new(format);
+            move |part: PagePart<'_>, items: &mut Items| {
+                parser
+                    .parse(part, items)
+                    .map_err(|error| is_text.then_some((error.line, error.column, error.expected)))
+            }
+        });
         let Ok(text) = std::str::from_utf8(page) else {
             let _ = parsed(page, format);
             continue;
@@ -63,6 +76,10 @@ fn check_outline(page: &[u8], format: TextFormat) {
 /// that a receiver would refuse.
 pub fn check_protobuf(page: &[u8]) {
     for histograms in [Histograms::Classic, Histograms::Native, Histograms::Both] {
+        check_parts(page, || {
+            let mut parser = ProtobufParser::new(histograms);
+            move |part: PagePart<'_>, items: &mut Items| parser.parse(part, items)
+        });
         let mut check = |item: Item<'_, '_>| {
             let Item::Series(series) = item else { return };
             let histogram = series.extras.as_ref().and_then(|extras| extras.histogram.as_ref());
@@ -72,6 +89,38 @@ pub fn check_protobuf(page: &[u8]) {
         if let Err(error) = parse_protobuf(page, histograms, &mut check) {
             assert!(error.at <= page.len(), "{error}");
         }
+    }
+}
+
+/// The items of a page as text.
+struct Items(Vec<String>);
+
+impl<'b> PageSink<'b> for Items {
+    fn item(&mut self, item: Item<'_, 'b>) {
+        self.0.push(format!("{item:?}"));
+    }
+}
+
+/// Checks that a parser finds the same items, or the same error, if it gets the page in parts.
+fn check_parts<P, E>(page: &[u8], new_parser: impl Fn() -> P)
+where
+    P: FnMut(PagePart<'_>, &mut Items) -> Result<usize, E>,
+    E: PartialEq + std::fmt::Debug,
+{
+    let in_parts = |part_bytes: usize| {
+        let (mut parse, mut items, mut part) = (new_parser(), Items(Vec::new()), 0..0);
+        loop {
+            part.end = page.len().min(part.end + part_bytes.max(part.len() / 8));
+            let is_last = part.end == page.len();
+            part.start += parse(PagePart { bytes: &page[part.clone()], is_last }, &mut items)?;
+            if is_last {
+                return Ok::<_, E>(items.0);
+            }
+        }
+    };
+    let whole = in_parts(page.len());
+    for part_bytes in [1, 23] {
+        assert_eq!(in_parts(part_bytes), whole, "parts of {part_bytes}: {:?}", String::from_utf8_lossy(page));
     }
 }
 

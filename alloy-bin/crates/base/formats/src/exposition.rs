@@ -22,7 +22,7 @@ use self::comment::Line;
 pub(super) use self::comment::is_unit_of;
 pub use self::outline::Outline;
 use super::label_float;
-use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PageSink, Series};
+use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series};
 use crate::telemetry::{Exemplar, Extras, Labels, MetricType};
 
 /// The reason why a page was refused, and the position of the error.
@@ -82,36 +82,93 @@ pub fn parse_text_into<'b>(
     format: TextFormat,
     sink: &mut dyn PageSink<'b>,
 ) -> Result<(), ParseError> {
-    let (mut start, mut metric_type) = (0, MetricType::Unknown);
-    loop {
-        let rest = &body[start..];
-        let (text, comment) = match simdutf8::compat::from_utf8(rest) {
-            Ok(text) => (text, None),
-            Err(error) => {
-                let broken = error.valid_up_to();
-                let comment = comment_around(rest, broken).filter(|_| format == TextFormat::Prometheus);
-                let Some(comment) = comment else {
-                    return Err(error_at(body, start + broken, "valid UTF-8"));
-                };
-                // The valid text ends before the comment that contains the invalid bytes.
-                (std::str::from_utf8(&rest[..comment.start]).unwrap_or_default(), Some(comment))
-            }
+    TextParser::new(format).parse(PagePart { bytes: body, is_last: true }, sink).map(drop)
+}
+
+/// Reads one page part by part. The sink gets the same items as from [`parse_text_into`].
+#[derive(Debug)]
+pub struct TextParser {
+    format: TextFormat,
+    /// The type of the family that was declared last.
+    metric_type: MetricType,
+    /// The number of lines that were read from earlier parts.
+    lines: usize,
+}
+
+impl TextParser {
+    /// Creates a parser that is at the beginning of a page.
+    pub fn new(format: TextFormat) -> Self {
+        TextParser { format, metric_type: MetricType::Unknown, lines: 0 }
+    }
+
+    /// Reads the complete lines of the next part, and returns their number of bytes.
+    pub fn parse<'b>(
+        &mut self,
+        part: PagePart<'b>,
+        sink: &mut dyn PageSink<'b>,
+    ) -> Result<usize, ParseError> {
+        let PagePart { bytes, is_last } = part;
+        let end = match bytes.split_last() {
+            // At least one byte is left, so a line in this part is never the last one of the page.
+            Some((_, before)) if !is_last => memrchr(b'\n', before).map_or(0, |newline| newline + 1),
+            _ => bytes.len(),
         };
-        let mut scanner = Scanner { text, bytes: text.as_bytes(), at: 0, format, metric_type };
-        scanner.page(sink).map_err(|expected| error_at(body, start + scanner.at, expected))?;
-        let Some(comment) = comment else { return Ok(()) };
-        metric_type = scanner.metric_type;
-        let line = String::from_utf8_lossy(&rest[comment.clone()]);
-        let mut scanner = Scanner { text: &line, bytes: line.as_bytes(), at: 0, format, metric_type };
-        let mut metadata = |item: Item<'_, '_>| {
-            if let Item::Metadata(family, statement) = item {
-                sink.item(Item::Metadata(family, statement));
-            }
-        };
-        let read = scanner.comment(&mut metadata);
-        read.map_err(|expected| error_at(body, start + comment.start, expected))?;
-        metric_type = scanner.metric_type;
-        start += comment.end;
+        let read = self.parse_lines(PagePart { bytes: &bytes[..end], is_last }, sink);
+        let read = read.map_err(|(at, expected)| error_at(bytes, self.lines, at, expected))?;
+        if !is_last {
+            self.lines += memchr_iter(b'\n', &bytes[..read]).count();
+        }
+        Ok(read)
+    }
+
+    /// Reads a part that ends with a line. Returns the number of bytes that were read, or the place of the error.
+    fn parse_lines<'b>(
+        &mut self,
+        part: PagePart<'b>,
+        sink: &mut dyn PageSink<'b>,
+    ) -> Result<usize, (usize, Expected)> {
+        let mut start = 0;
+        loop {
+            let rest = &part.bytes[start..];
+            let (text, comment) = match simdutf8::compat::from_utf8(rest) {
+                Ok(text) => (text, None),
+                Err(error) => {
+                    let broken = error.valid_up_to();
+                    let comment =
+                        comment_around(rest, broken).filter(|_| self.format == TextFormat::Prometheus);
+                    let comment = comment.ok_or((start + broken, "valid UTF-8"))?;
+                    // The valid text ends before the comment that contains the invalid bytes.
+                    (std::str::from_utf8(&rest[..comment.start]).unwrap_or_default(), Some(comment))
+                }
+            };
+            let mut scanner = Scanner { goes_on: !part.is_last && comment.is_none(), ..self.scanner(text) };
+            scanner.page(sink).map_err(|expected| (start + scanner.at, expected))?;
+            self.metric_type = scanner.metric_type;
+            let Some(comment) = comment else { return Ok(start + scanner.at) };
+            let line = String::from_utf8_lossy(&rest[comment.clone()]);
+            let mut scanner = self.scanner(&line);
+            let mut metadata = |item: Item<'_, '_>| {
+                if let Item::Metadata(family, statement) = item {
+                    sink.item(Item::Metadata(family, statement));
+                }
+            };
+            scanner.comment(&mut metadata).map_err(|expected| (start + comment.start, expected))?;
+            self.metric_type = scanner.metric_type;
+            start += comment.end;
+        }
+    }
+
+    fn scanner<'b>(&self, text: &'b str) -> Scanner<'b> {
+        let TextParser { format, metric_type, .. } = *self;
+        Scanner {
+            text,
+            bytes: text.as_bytes(),
+            at: 0,
+            format,
+            metric_type,
+            goes_on: false,
+            is_in_quotes: false,
+        }
     }
 }
 
@@ -137,25 +194,41 @@ struct Scanner<'b> {
     format: TextFormat,
     /// The type of the family that was declared last.
     metric_type: MetricType,
+    /// True if the page goes on after the text.
+    goes_on: bool,
+    /// True if the text has ended inside a quoted string.
+    is_in_quotes: bool,
 }
 
 impl<'b> Scanner<'b> {
+    /// Reads all lines. If the page goes on, this stops before a line with a string that ends in the next part.
     fn page(&mut self, sink: &mut dyn PageSink<'b>) -> Result<(), Expected> {
         let (mut labels, knows_series) = (Vec::new(), sink.knows_series());
         loop {
+            let start = self.at;
             self.blanks();
-            match self.peek() {
-                None if self.format == TextFormat::OpenMetrics => return Err("`# EOF` at the end"),
+            let line = match self.peek() {
+                None if self.format == TextFormat::OpenMetrics && !self.goes_on => Err("`# EOF` at the end"),
                 None => return Ok(()),
-                Some(b'\n') if self.format == TextFormat::Prometheus => self.at += 1,
-                Some(b'#') => {
-                    if self.comment(&mut |item| sink.item(item))? == Line::Eof {
-                        return if self.peek().is_none() { Ok(()) } else { Err("nothing after `# EOF`") };
-                    }
+                Some(b'\n') if self.format == TextFormat::Prometheus => {
+                    self.at += 1;
+                    continue;
                 }
-                Some(_) if knows_series && self.known_series(sink)? => {}
-                Some(_) => self.series(&mut labels, sink)?,
+                Some(b'#') => match self.comment(&mut |item| sink.item(item)) {
+                    Ok(Line::Eof) if self.peek().is_none() && !self.goes_on => return Ok(()),
+                    Ok(Line::Eof) => Err("nothing after `# EOF`"),
+                    comment => comment.map(drop),
+                },
+                Some(_) => match if knows_series { self.known_series(sink) } else { Ok(false) } {
+                    Ok(false) => self.series(&mut labels, sink),
+                    known => known.map(drop),
+                },
+            };
+            if line.is_err() && self.is_in_quotes && self.goes_on {
+                self.at = start;
+                return Ok(());
             }
+            line?;
         }
     }
 
@@ -278,6 +351,7 @@ impl<'b> Scanner<'b> {
         let mut has_escapes = false;
         loop {
             let Some(offset) = memchr3(b'"', b'\\', b'\n', &self.bytes[rest..]) else {
+                self.is_in_quotes = true;
                 return Err("a closing `\"`");
             };
             let found = rest + offset;
@@ -509,7 +583,8 @@ fn unescape(raw: &str) -> String {
     text
 }
 
-fn error_at(body: &[u8], at: usize, expected: Expected) -> ParseError {
+/// Returns the error for a place in a part that comes after `lines` lines.
+fn error_at(body: &[u8], lines: usize, at: usize, expected: Expected) -> ParseError {
     /// The longest excerpt in an error message. It is enough to recognise the place; the page's
     /// author controls the length of lines.
     const FOUND_BYTES_MAX: usize = 40;
@@ -517,7 +592,7 @@ fn error_at(body: &[u8], at: usize, expected: Expected) -> ParseError {
     let rest = &body[at..body.len().min(at + FOUND_BYTES_MAX)];
     let found = &rest[..memchr(b'\n', rest).unwrap_or(rest.len())];
     ParseError {
-        line: memchr_iter(b'\n', &body[..at]).count() + 1,
+        line: lines + memchr_iter(b'\n', &body[..at]).count() + 1,
         column: at - line_start + 1,
         expected,
         found: String::from_utf8_lossy(found).into_owned(),

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use self::histogram::Histogram;
 use super::exposition::is_unit_of;
 use super::label_float::write_float;
-use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PageSink, Series, Statement};
+use super::page_item::{AllItems, Item, LabelPair, NORMAL_NAN, PagePart, PageSink, Series, Statement};
 use super::protobuf::put_bytes;
 use super::wire::{Fault, Field, Fields, delimited_message};
 use crate::proto::exposition::{
@@ -64,18 +64,48 @@ pub fn parse_protobuf_into<'b>(
     histograms: Histograms,
     sink: &mut dyn PageSink<'b>,
 ) -> Result<(), ProtobufError> {
-    let mut rest = body;
-    let mut names = Names::default();
-    while !rest.is_empty() {
-        let read = delimited_message(&mut rest)
-            .and_then(|family| Family::read(family)?.give(histograms, &mut names, sink));
-        read.map_err(|(place, expected)| {
-            // `place` is always a slice of the page.
-            let at = (place.as_ptr() as usize).saturating_sub(body.as_ptr() as usize).min(body.len());
-            ProtobufError { at, expected }
-        })?;
+    ProtobufParser::new(histograms).parse(PagePart { bytes: body, is_last: true }, sink).map(drop)
+}
+
+/// Reads one page part by part. The sink gets the same items as from [`parse_protobuf_into`].
+#[derive(Debug)]
+pub struct ProtobufParser {
+    histograms: Histograms,
+    /// The number of bytes that were read from earlier parts.
+    bytes: usize,
+}
+
+impl ProtobufParser {
+    /// Creates a parser that is at the beginning of a page.
+    pub fn new(histograms: Histograms) -> Self {
+        ProtobufParser { histograms, bytes: 0 }
     }
-    Ok(())
+
+    /// Reads the complete families of the next part, and returns their number of bytes.
+    pub fn parse<'b>(
+        &mut self,
+        part: PagePart<'b>,
+        sink: &mut dyn PageSink<'b>,
+    ) -> Result<usize, ProtobufError> {
+        let (body, mut names, mut read) = (part.bytes, Names::default(), 0);
+        while read < body.len() {
+            let mut rest = &body[read..];
+            let family = delimited_message(&mut rest);
+            if family.is_err() && !part.is_last {
+                break;
+            }
+            let given =
+                family.and_then(|family| Family::read(family)?.give(self.histograms, &mut names, sink));
+            given.map_err(|(place, expected)| {
+                // `place` is always a slice of the part.
+                let at = (place.as_ptr() as usize).saturating_sub(body.as_ptr() as usize).min(body.len());
+                ProtobufError { at: self.bytes + at, expected }
+            })?;
+            read = body.len() - rest.len();
+        }
+        self.bytes += read;
+        Ok(read)
+    }
 }
 
 /// Reused buffers for names and label values that are not on the page and have to be composed.

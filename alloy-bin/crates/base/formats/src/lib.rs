@@ -28,6 +28,7 @@
 //! | `compression.rs` | compressed bodies -> plain ones, within a size limit |
 //! | `elements.rs` | counts the elements of a message, to know its memory before it is decoded |
 //! | `series_list.rs` | choosing some series of a request |
+//! | `series_table.rs` | the labels of a group of series, each of them once |
 //! | `split.rs` | splitting a request body, for endpoints that refuse all of it because of one part |
 //!
 //! A *piece* is a complete protobuf message whose only field is repeated, so pieces can be
@@ -65,6 +66,7 @@ mod remote_write;
 mod remote_write_2;
 mod remote_write_request;
 mod series_list;
+mod series_table;
 mod shared_values;
 mod snappy;
 mod split;
@@ -75,15 +77,17 @@ pub use by_hash::ByHash;
 pub use compression::{Compression, UnpackError, unpack, unpack_within};
 pub use content_type::{ContentTypeError, Escaping, Format, Protocol, accept_header};
 pub use elements::{json_elements, protobuf_elements};
-pub use exposition::{Outline, ParseError, TextFormat, parse_text, parse_text_into};
-pub use exposition_protobuf::{Histograms, ProtobufError, parse_protobuf, parse_protobuf_into};
+pub use exposition::{Outline, ParseError, TextFormat, TextParser, parse_text, parse_text_into};
+pub use exposition_protobuf::{
+    Histograms, ProtobufError, ProtobufParser, parse_protobuf, parse_protobuf_into,
+};
 pub use go_json::{go_json, go_number};
 pub use hex::{hex, unhex};
 pub use json_text::{lenient_json, mended_json};
 pub use loki_json::read_loki_json;
 pub use loki_push::{LOKI_PUSH_HEADERS, LokiPushEncoder};
 pub use loki_request::{LokiRequestError, PushedStream, read_loki_push};
-pub use page_item::{Item, LabelPair, PageSink, Series, Statement};
+pub use page_item::{Item, LabelPair, PagePart, PageSink, Series, Statement};
 pub use points::{
     Changes, pack_difference, pack_points, pack_samples, raw_samples, reference_of_request,
     reference_samples, unpack_difference, with_points,
@@ -96,6 +100,7 @@ pub use remote_write_2::{
 };
 pub use remote_write_request::{RemoteWriteError, RemoteWriteVersion, Written, read_remote_write};
 pub use series_list::{SeriesKey, SeriesList};
+pub use series_table::SeriesTable;
 pub use shared_values::SharedValues;
 pub use snappy::{Splice, SpliceError, compress, decompress, decompressed_len, join};
 pub use split::{Part, split};

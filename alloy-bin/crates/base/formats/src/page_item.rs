@@ -53,6 +53,16 @@ pub struct Series<'s, 'b> {
     pub text: &'b str,
 }
 
+/// Bytes of a page that is not in memory as a whole. A parser returns how many of them it has read, and the next part
+/// begins with the others.
+#[derive(Debug, Clone, Copy)]
+pub struct PagePart<'b> {
+    /// The bytes, which may end anywhere.
+    pub bytes: &'b [u8],
+    /// True if the page ends with them.
+    pub is_last: bool,
+}
+
 /// Receives the content of a page. A sink that knows series from an earlier page saves the parser most of its work.
 pub trait PageSink<'b> {
     /// Takes metadata, or a sample whose series was parsed.

@@ -61,9 +61,8 @@ impl Relabeler {
                         (kept, None)
                     }
                     None => {
-                        let Some(labels) = group.labels() else { continue };
-                        let (kept, labels) = self.apply_to_group(labels);
-                        (kept, Some(Arc::new(labels)))
+                        let Some(applied) = self.apply_to_group(group) else { continue };
+                        applied
                     }
                 };
             let samples = self.keep(group, &kept);
@@ -85,22 +84,41 @@ impl Relabeler {
 
     /// Does the same as [`relabel`](Relabeler::relabel) for series that do not come again: without the cache and the counters.
     pub fn relabel_once(&self, batch: &SampleBatch) -> SampleBatch {
-        self.apply_to_group(batch).1
+        self.apply_to_part(batch, |_| {})
     }
 
-    /// Runs the rules on the series of a new group. This bypasses the cache of single series, which would keep their labels.
-    fn apply_to_group(&self, series: &SampleBatch) -> (KeptSeries, SampleBatch) {
-        let (mut labels, mut runs) = (SampleBatch::with_room_of(series), Vec::<Run>::new());
-        for (place, sample) in (0..).zip(series.iter()) {
-            let outcome = self.outcome(sample.labels);
-            let Some(kept) = outcome.labels(sample.labels) else { continue };
-            match runs.last_mut() {
-                Some(last) if last.end == place => last.end += 1,
-                _ => runs.push(Run { start: place, end: place + 1, kept_start: labels.len() as u32 }),
+    /// Runs the rules on the series of a new group. The result has their new labels, unless the group is read in parts. `None`:
+    /// the labels do not fit the group.
+    fn apply_to_group(&self, group: &KnownSamples) -> Option<(KeptSeries, Option<Arc<SampleBatch>>)> {
+        let (mut runs, mut labels, mut count, mut kept_count) = (Vec::<Run>::new(), None, 0, 0);
+        let fits = group.for_each_part(&mut |part| {
+            let kept = self.apply_to_part(part, |index| {
+                let place = count + index;
+                match runs.last_mut() {
+                    Some(last) if last.end == place => last.end += 1,
+                    _ => runs.push(Run { start: place, end: place + 1, kept_start: kept_count }),
+                }
+                kept_count += 1;
+            });
+            count += part.len() as u32;
+            labels = group.parts().is_none().then(|| Arc::new(kept));
+        });
+        fits.then(|| {
+            (KeptSeries { series: SeriesId::new(), runs: runs.into(), count: count as usize }, labels)
+        })
+    }
+
+    /// Returns the series that are kept, and passes their indices to `note_kept`. This bypasses the cache of single series, which
+    /// would keep their labels.
+    fn apply_to_part(&self, series: &SampleBatch, mut note_kept: impl FnMut(u32)) -> SampleBatch {
+        let mut labels = SampleBatch::with_room_of(series);
+        for (index, sample) in (0..).zip(series.iter()) {
+            if let Some(kept) = self.outcome(sample.labels).labels(sample.labels) {
+                note_kept(index);
+                labels.push_as(kept, &sample);
             }
-            labels.push_as(kept, &sample);
         }
-        (KeptSeries { series: SeriesId::new(), runs: runs.into(), count: series.len() }, labels)
+        labels
     }
 
     /// Returns the samples of the series that are kept.
@@ -112,6 +130,11 @@ impl Relabeler {
         let (relabeler, read) = (self.clone(), group.read().clone());
         let read = move || relabeler.relabel_cached(&read(), Instant::now()).0;
         let mut samples = KnownSamples::new(kept.series, points, Arc::new(read));
+        if let Some(parts) = group.parts() {
+            let (relabeler, parts) = (self.clone(), parts.clone());
+            samples = samples
+                .with_parts(Arc::new(move |visit| parts(&mut |part| visit(&relabeler.relabel_once(part)))));
+        }
         samples.ended = group.ended.iter().filter_map(|place| kept.place(*place)).collect();
         let extras =
             group.extras.iter().filter_map(|(place, extras)| Some((kept.place(*place)?, extras.clone())));

@@ -1,6 +1,5 @@
 //! One GET request for a target's page, with reused connections and limits for time and bytes.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,18 +8,11 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 
+use super::body::{Body, Costs, LIGHT_BYTES};
 use super::in_flight::{Budget, InFlight};
-use super::inflate::with_inflated_within;
 use alloy_http::HttpClient;
 use alloy_system::memory::{self, Reservation};
 
-/// The most memory and the most samples of a page that is light work. New series take about 2 µs each, so this is a tenth of a second.
-const LIGHT_BYTES: usize = 64 << 20;
-const LIGHT_SAMPLES: usize = 50_000;
-/// The memory of a sample beside its labels.
-const SAMPLE_BYTES: usize = 32;
-/// The forms in which the samples of a page are in memory: decoded, and encoded.
-const COPIES: usize = 2;
 /// The highest factor by which the buffer of a page grows at once, on the way to the size of the last page.
 const GROWTH_MAX: usize = 8;
 
@@ -76,45 +68,23 @@ impl Fetched {
         self.body.len()
     }
 
-    /// Decompresses the page and passes it to `read`, as soon as the memory budget has room for the page and its samples. Each
-    /// sample gets `label_bytes` of the target's labels. `last_samples` is the number of samples on the target's last page. The
-    /// result contains the reservation for the samples.
+    /// Passes the page to `read`, which is called again if the memory budget has had no room for the samples. Each sample gets
+    /// `label_bytes` of the target's labels. `last_samples` is the number of samples on the target's last page. The result
+    /// contains the reservation for the samples.
     pub(super) async fn with_page<R>(
         &self,
         label_bytes: usize,
         last_samples: usize,
-        read: impl FnOnce(&[u8]) -> R,
+        mut read: impl FnMut(&mut Body<'_>) -> anyhow::Result<R>,
     ) -> anyhow::Result<(R, Reservation)> {
         let is_protobuf = self.content_type.as_ref().is_some_and(|kind| kind.contains("protobuf"));
-        let mut read = Some(read);
-        let decode = |memory: &mut Reservation| -> anyhow::Result<R> {
-            let memory = RefCell::new(memory);
-            let mut read = |page: &[u8]| -> anyhow::Result<R> {
-                let samples = samples_max(page, is_protobuf);
-                if samples > LIGHT_SAMPLES {
-                    memory.borrow_mut().make_heavy();
-                }
-                let bytes = samples.saturating_mul(SAMPLE_BYTES + label_bytes);
-                memory.borrow_mut().add(bytes.saturating_add(page.len()).saturating_mul(COPIES))?;
-                Ok(read.take().expect("nothing is added after the page was read")(page))
-            };
-            if !self.is_gzip {
-                return read(&self.body);
-            }
-            let mut reserved = Ok(());
-            let mut may_grow_to = |bytes| {
-                reserved = memory.borrow_mut().resize(bytes);
-                reserved.is_ok()
-            };
-            let result = with_inflated_within(&self.body, self.limit, &mut may_grow_to, read);
-            reserved?;
-            result?
-        };
+        let costs = Costs { is_protobuf, label_bytes, last_samples };
+        let body = || if self.is_gzip { Body::gzip(&self.body, self.limit) } else { Body::plain(&self.body) };
         let mut memory = reservation(self.patience).at_most(self.memory.bytes_max() - self.memory.bytes());
-        if last_samples > LIGHT_SAMPLES {
-            // Otherwise the page would be decompressed twice.
+        if body().seems_heavy(costs) {
             memory.make_heavy();
         }
+        let decode = |memory: &mut Reservation| read(&mut body().within(memory, costs)?);
         let result = memory.decode(decode).await.map_err(as_page_error)?;
         Ok((result, memory))
     }
@@ -132,16 +102,6 @@ fn as_page_error(error: anyhow::Error) -> anyhow::Error {
             anyhow!("the page and its samples need more than {bytes} bytes of memory (--memory.budget)")
         }
         _ => error,
-    }
-}
-
-/// Returns about the highest number of samples that the page can have.
-fn samples_max(page: &[u8], is_protobuf: bool) -> usize {
-    if is_protobuf {
-        // These are the tags of a series, and of a bucket or a quantile.
-        memchr::memchr2_iter(0x22, 0x1a, page).count()
-    } else {
-        memchr::memchr_iter(b'\n', page).count()
     }
 }
 

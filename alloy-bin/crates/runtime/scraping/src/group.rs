@@ -2,16 +2,12 @@
 //! series on later pages, and their text in compressed form: 12 to 20 bytes for each series. Targets that run the same
 //! program have the same lines, and share them.
 
-use std::io::{BufRead, BufReader, Read};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use super::group_text::{GroupText, TextWriter};
 use super::page::{LabelsOf, Line, Reading};
 use alloy_formats::SharedValues;
-use alloy_formats::telemetry::{ReadSeries, SampleBatch, SeriesId};
-
-/// The part of a group's text that is in memory at once while its labels are read. Tests have short pages.
-const PART_BYTES: u64 = if cfg!(test) { 100 } else { 128 << 10 };
-const OWN_TEXT: &str = "this process has compressed the text";
+use alloy_formats::telemetry::{KnownSamples, SampleBatch, SeriesId};
 
 /// Series of one target. Their places are those of the page's series, followed by those that the agent writes itself.
 pub(super) struct Group {
@@ -34,9 +30,7 @@ pub(super) struct Lines {
     pub(super) all: Box<[Line]>,
     /// The number of series.
     pub(super) series: usize,
-    /// One zstd frame with a page in Prometheus text that has one line for each series.
-    text: Box<[u8]>,
-    text_bytes: usize,
+    pub(super) text: GroupText,
 }
 
 impl Group {
@@ -63,36 +57,30 @@ impl Group {
         !self.own.is_empty() && !self.ended.contains(&(self.lines.series as u32))
     }
 
-    /// Returns the function that makes the labels of all places.
-    pub(super) fn read(&self) -> ReadSeries {
+    /// Returns samples with these points, whose labels are read from the text if somebody needs them.
+    pub(super) fn samples(&self, points: Vec<(i64, f64)>) -> KnownSamples {
         let (lines, labels_of, own) = (self.lines.clone(), self.labels_of.clone(), self.own);
-        Arc::new(move || {
-            let mut all = labels_of(b"", &[]);
-            let add = |all: &mut SampleBatch, text: &[u8], own: &[&str]| {
-                labels_of(text, own).iter().for_each(|series| all.push_as(series.labels, &series));
-            };
-            lines.for_each_part(|text| {
-                let is_first = all.is_empty();
-                add(&mut all, text, &[]);
-                if is_first && text.len() < lines.text_bytes {
-                    // A batch that grows step by step would be in memory twice. The other lines may be longer or shorter.
-                    all.reserve_times((lines.text_bytes / text.len()).min(lines.series / all.len().max(1)));
-                }
-            });
-            add(&mut all, b"", own);
+        let read_parts = move |visit: &mut dyn FnMut(&SampleBatch)| lines.read(&labels_of, own, visit);
+        let parts = self.lines.text.is_long().then(|| Arc::new(read_parts.clone()));
+        let read = move || {
+            let mut all = SampleBatch::default();
+            read_parts(&mut |part| part.iter().for_each(|series| all.push_as(series.labels, &series)));
             all
-        })
+        };
+        let samples = KnownSamples::new(self.id, points, Arc::new(read));
+        match parts {
+            Some(parts) => samples.with_parts(parts),
+            None => samples,
+        }
     }
 
     /// Returns the fingerprint of each series.
     pub(super) fn fingerprints(&self) -> &[u64] {
         self.fingerprints.get_or_init(|| {
             let mut all = Vec::with_capacity(self.len());
-            let mut add = |text: &[u8], own: &[&str]| {
-                all.extend((self.labels_of)(text, own).iter().map(|sample| sample.labels.fingerprint()));
-            };
-            self.lines.for_each_part(|text| add(text, &[]));
-            add(b"", self.own);
+            let mut add =
+                |part: &SampleBatch| all.extend(part.iter().map(|sample| sample.labels.fingerprint()));
+            self.lines.read(&self.labels_of, self.own, &mut add);
             all.into()
         })
     }
@@ -101,49 +89,30 @@ impl Group {
     pub(super) fn write_lines(&self, page: &mut Vec<u8>) {
         let mut has_ended = vec![false; self.len()];
         self.ended.iter().for_each(|place| has_ended[*place as usize] = true);
-        let text = self.lines.text();
-        let lines = text.split_inclusive(|byte| *byte == b'\n').zip(has_ended);
-        lines.filter(|(_, has_ended)| !has_ended).for_each(|(line, _)| page.extend_from_slice(line));
+        let mut has_ended = has_ended.into_iter();
+        self.lines.text.for_each_part(|text| {
+            let lines = text.split_inclusive(|byte| *byte == b'\n').zip(&mut has_ended);
+            lines.filter(|(_, has_ended)| !has_ended).for_each(|(line, _)| page.extend_from_slice(line));
+        });
     }
 }
 
 impl Lines {
     /// Returns these lines, or the equal ones of another target. `text` follows from the first `series` of them.
-    pub(super) fn shared(all: Vec<Line>, series: usize, text: &[u8]) -> Arc<Self> {
-        /// Higher levels take longer and gain little.
-        const LEVEL: i32 = 3;
+    pub(super) fn shared(all: Vec<Line>, series: usize, text: TextWriter) -> Arc<Self> {
         let known = all_lines().get(&(&all, series));
         if let Some(known) = known.filter(|known| *known.all == all && known.series == series) {
             return known;
         }
-        let packed =
-            zstd::bulk::compress(text, LEVEL).expect("the level is valid, and any text can be compressed");
-        // The vector has room for a text that cannot be compressed.
-        let lines = Arc::new(Lines {
-            all: all.into(),
-            series,
-            text: packed.as_slice().into(),
-            text_bytes: text.len(),
-        });
+        let lines = Arc::new(Lines { all: all.into(), series, text: text.finish() });
         all_lines().insert(&(&lines.all, series), &lines);
         lines
     }
 
-    fn text(&self) -> Vec<u8> {
-        zstd::bulk::decompress(&self.text, self.text_bytes).expect(OWN_TEXT)
-    }
-
-    /// Decompresses the text in parts of whole lines.
-    fn for_each_part(&self, mut visit: impl FnMut(&[u8])) {
-        let mut text = BufReader::new(zstd::Decoder::with_buffer(&*self.text).expect(OWN_TEXT));
-        let mut part = Vec::new();
-        while text.by_ref().take(PART_BYTES).read_to_end(&mut part).expect(OWN_TEXT) > 0 {
-            if !part.ends_with(b"\n") {
-                text.read_until(b'\n', &mut part).expect(OWN_TEXT);
-            }
-            visit(&part);
-            part.clear();
-        }
+    /// Passes the series to `visit` part by part. They end with the agent's own series of the given names.
+    fn read(&self, labels_of: &LabelsOf, own: &[&str], visit: &mut dyn FnMut(&SampleBatch)) {
+        self.text.for_each_part(|text| visit(&labels_of(text, &[])));
+        visit(&labels_of(b"", own));
     }
 }
 

@@ -6,7 +6,7 @@ use std::io::Read as _;
 
 use flate2::read::GzEncoder;
 
-use super::inflate::with_inflated;
+use super::body::Body;
 use alloy_formats::{Format, TextFormat, compress, decompress};
 
 const FORMATS: [Format; 3] =
@@ -26,14 +26,14 @@ pub(super) fn pack(page: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     (bytes.len() < bytes_max).then(|| [&[packing, 0], bytes.as_slice()].concat())
 }
 
-/// Returns the page and its format. `None`: the data is damaged.
-pub(super) fn unpack(handed: &[u8]) -> Option<(Vec<u8>, Format)> {
+/// Passes the page and its format to `read`. `None`: the data is damaged.
+pub(super) fn unpack<R>(handed: &[u8], read: impl FnOnce(&mut Body<'_>, Format) -> Option<R>) -> Option<R> {
     let [packing, format, bytes @ ..] = handed else { return None };
-    let page = match *packing {
+    let format = *FORMATS.get(usize::from(*format))?;
+    match *packing {
         // No limit is needed: the page was within the limit when it was received.
-        GZIP => with_inflated(bytes, usize::MAX, <[u8]>::to_vec).ok()?,
-        SNAPPY => decompress(bytes)?,
-        _ => return None,
-    };
-    Some((page, *FORMATS.get(usize::from(*format))?))
+        GZIP => read(&mut Body::gzip(bytes, usize::MAX), format),
+        SNAPPY => read(&mut Body::plain(&decompress(bytes)?), format),
+        _ => None,
+    }
 }

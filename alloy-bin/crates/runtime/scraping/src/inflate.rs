@@ -1,20 +1,22 @@
-//! Decompresses gzip pages. If the compressed page contains its length, which is nearly always
-//! true, this is done in one step.
+//! Decompresses gzip pages: usual ones in one step, which is faster, and large ones in parts, so that they are never in memory
+//! as a whole.
 //!
-//! One step costs about half as much as decompression as a stream. The length cannot be trusted: it
-//! is at the end, and it is only the length of the last member if there are several. If the result
-//! does not match the length, the page is decompressed as a stream, which also gives a clear error
-//! text.
+//! The length of a page stands at its end, and cannot be trusted: it is only the length of the last member if there are
+//! several. If the result does not match the length, the page is decompressed in parts, which also gives a clear error text.
 
+use std::io::Read as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
 use libdeflater::Decompressor;
-use memmap2::MmapMut;
 
 use super::fetch::TooLarge;
-use alloy_formats::{Compression, UnpackError, unpack_within};
+use alloy_formats::PagePart;
+
+/// Takes a part of a page, and returns the number of bytes that it has read. The next part begins with the others.
+pub(super) type Take<'a> = dyn FnMut(PagePart<'_>) -> anyhow::Result<usize> + 'a;
 
 /// Buffers that are kept between two pages, so that the next page uses warm memory.
 struct Buffers {
@@ -22,117 +24,87 @@ struct Buffers {
     page: Vec<u8>,
 }
 
-/// Maximum size of the buffer that is kept. The memory of a larger page is freed at once.
-const KEPT_BYTES_MAX: usize = 3 << 20;
+/// The time after which unused buffers are freed. Pages are rarely read at the same time, except after a start.
+const IDLE: Duration = Duration::from_secs(5);
+
+/// The largest page that is decompressed in one step, and the largest buffer that is kept. Tests have short pages.
+pub(super) const WHOLE_BYTES_MAX: usize = if cfg!(test) { 200 } else { 3 << 20 };
+/// The usual size of a part, which fits into the processor's second cache.
+const PART_BYTES: usize = if cfg!(test) { 50 } else { 256 << 10 };
 
 /// The most buffers that are kept. There are only as many as pages were read at the same time.
 const KEPT_MAX: usize = 16;
 
-fn kept() -> MutexGuard<'static, Vec<Buffers>> {
-    static KEPT: Mutex<Vec<Buffers>> = Mutex::new(Vec::new());
+/// Returns the buffers, each with the time of its last use.
+fn kept() -> MutexGuard<'static, Vec<(Buffers, Instant)>> {
+    static KEPT: Mutex<Vec<(Buffers, Instant)>> = Mutex::new(Vec::new());
     KEPT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Decompresses a page of less than `limit` bytes and passes it to `read`.
-pub(super) fn with_inflated<R>(
-    packed: &[u8],
-    limit: usize,
-    read: impl FnOnce(&[u8]) -> R,
-) -> anyhow::Result<R> {
-    with_inflated_within(packed, limit, &mut |_| true, read)
+/// Returns the length that a compressed page states.
+pub(super) fn stated_length(packed: &[u8]) -> usize {
+    packed.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize)
 }
 
-/// Does the same, and asks `may_grow_to` before the page takes more memory. A refusal ends the work with an error.
-pub(super) fn with_inflated_within<R>(
-    packed: &[u8],
-    limit: usize,
-    may_grow_to: &mut dyn FnMut(usize) -> bool,
-    read: impl FnOnce(&[u8]) -> R,
-) -> anyhow::Result<R> {
-    let last = kept().pop();
+/// Decompresses a page of less than `limit` bytes, and passes it to `take`.
+pub(super) fn inflate(packed: &[u8], limit: usize, take: &mut Take<'_>) -> anyhow::Result<()> {
+    let last = kept().pop().map(|(buffers, _)| buffers);
     let mut buffers = last.unwrap_or_else(|| Buffers { inflater: Decompressor::new(), page: Vec::new() });
-    let Buffers { inflater, page } = &mut buffers;
-    let result = match at_once(inflater, packed, limit, may_grow_to, page) {
-        Some(mut page) => Ok(read(page.bytes())),
-        None => {
-            *page = Vec::new();
-            stream(packed, limit, may_grow_to).map(|page| read(&page))
-        }
+    let result = match buffers.at_once(packed, limit) {
+        Some(bytes) => take(PagePart { bytes, is_last: true }).map(drop),
+        None => buffers.in_parts(packed, limit, take),
     };
-    let mut kept = kept();
+    if buffers.page.len() > WHOLE_BYTES_MAX {
+        buffers.page = Vec::new();
+    }
+    let (mut kept, now) = (kept(), Instant::now());
+    kept.retain(|(_, used)| now - *used < IDLE);
     if kept.len() < KEPT_MAX {
-        kept.push(buffers);
+        kept.push((buffers, now));
     }
     result
 }
 
-/// The memory of a decompressed page.
-enum Page<'a> {
-    Kept(&'a mut [u8]),
-    Mapped(MmapMut),
-}
-
-impl<'a> Page<'a> {
-    /// Returns memory of this length, which is the beginning of `kept` unless it is large.
-    fn new(length: usize, kept: &'a mut Vec<u8>) -> Option<Self> {
-        if length > KEPT_BYTES_MAX {
-            let map = MmapMut::map_anon(length).ok()?;
-            // A fault for each 4 KiB takes a quarter as long as decompressing. Without huge pages, the memory works all the same.
-            #[cfg(target_os = "linux")]
-            let _ = map.advise(memmap2::Advice::HugePage);
-            return Some(Page::Mapped(map));
-        }
-        if kept.len() < length {
+impl Buffers {
+    /// Returns the whole page. `None`: it has to be decompressed in parts.
+    fn at_once(&mut self, packed: &[u8], limit: usize) -> Option<&[u8]> {
+        /// The beginning of a header without flags (magic number, deflate): only a time and two hints
+        /// are between these bytes and the data.
+        const PLAIN_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
+        const HEADER_BYTES: usize = 10;
+        let length =
+            Some(stated_length(packed)).filter(|length| *length < limit && *length <= WHOLE_BYTES_MAX)?;
+        let (rest, checksum) = packed.split_last_chunk::<4>()?.0.split_last_chunk::<4>()?;
+        let deflated = rest.get(HEADER_BYTES..).filter(|_| rest.starts_with(&PLAIN_HEADER))?;
+        if self.page.len() < length {
             // New memory has zeros already, and the last page need not be copied.
-            *kept = vec![0; length];
+            self.page = vec![0; length];
         }
-        Some(Page::Kept(&mut kept[..length]))
+        let page = &mut self.page[..length];
+        let unpacked = self.inflater.deflate_decompress(deflated, page).ok()?;
+        (unpacked == length && crc32fast::hash(page) == u32::from_le_bytes(*checksum)).then_some(page)
     }
 
-    fn bytes(&mut self) -> &mut [u8] {
-        match self {
-            Page::Kept(bytes) => bytes,
-            Page::Mapped(map) => map,
+    fn in_parts(&mut self, packed: &[u8], limit: usize, take: &mut Take<'_>) -> anyhow::Result<()> {
+        let (mut decoder, mut page_bytes, mut filled) = (MultiGzDecoder::new(packed), 0, 0);
+        loop {
+            // A very long line is offered again with twice the bytes, so the time stays linear.
+            let end = PART_BYTES.max(2 * filled);
+            self.page.resize(self.page.len().max(end), 0);
+            let mut is_last = false;
+            while filled < end && !is_last {
+                let bytes =
+                    decoder.read(&mut self.page[filled..end]).context("the page is not valid gzip")?;
+                (filled, page_bytes, is_last) = (filled + bytes, page_bytes + bytes, bytes == 0);
+            }
+            anyhow::ensure!(page_bytes < limit, TooLarge(limit));
+            let read = take(PagePart { bytes: &self.page[..filled], is_last })?;
+            if is_last {
+                return Ok(());
+            }
+            self.page.copy_within(read..filled, 0);
+            filled -= read;
         }
-    }
-}
-
-/// Decompresses the page, into `kept` if it is not large. `None`: it has to be decompressed as a stream.
-fn at_once<'a>(
-    inflater: &mut Decompressor,
-    packed: &[u8],
-    limit: usize,
-    may_grow_to: &mut dyn FnMut(usize) -> bool,
-    kept: &'a mut Vec<u8>,
-) -> Option<Page<'a>> {
-    /// The beginning of a header without flags (magic number, deflate): only a time and two hints
-    /// are between these bytes and the data.
-    const PLAIN_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
-    const HEADER_BYTES: usize = 10;
-    /// The highest compression ratio of deflate. A page that claims more is not trusted.
-    const RATIO_MAX: usize = 1032;
-    let (rest, length) = packed.split_last_chunk::<4>()?;
-    let (rest, checksum) = rest.split_last_chunk::<4>()?;
-    let deflated = rest.get(HEADER_BYTES..).filter(|_| rest.starts_with(&PLAIN_HEADER))?;
-    let length = u32::from_le_bytes(*length) as usize;
-    if length >= limit || length > deflated.len().saturating_mul(RATIO_MAX) || !may_grow_to(length) {
-        return None;
-    }
-    let mut page = Page::new(length, kept)?;
-    let unpacked = inflater.deflate_decompress(deflated, page.bytes()).ok()?;
-    (unpacked == length && crc32fast::hash(page.bytes()) == u32::from_le_bytes(*checksum)).then_some(page)
-}
-
-fn stream(packed: &[u8], limit: usize, may_grow_to: &mut dyn FnMut(usize) -> bool) -> anyhow::Result<Bytes> {
-    match unpack_within(
-        Bytes::copy_from_slice(packed),
-        Compression::Gzip,
-        limit.saturating_sub(1),
-        may_grow_to,
-    ) {
-        Ok(page) => Ok(page),
-        Err(UnpackError::Broken(error)) => Err(error).context("the page is not valid gzip"),
-        Err(_) => Err(TooLarge(limit).into()),
     }
 }
 
@@ -152,11 +124,18 @@ mod tests {
     }
 
     fn unpack(packed: &[u8], limit: usize) -> anyhow::Result<Vec<u8>> {
-        with_inflated(packed, limit, <[u8]>::to_vec)
+        let mut page = Vec::new();
+        let mut take = |part: PagePart<'_>| {
+            let line_end = part.bytes.iter().rposition(|byte| *byte == b'\n').filter(|_| !part.is_last);
+            let read = line_end.map_or(if part.is_last { part.bytes.len() } else { 0 }, |end| end + 1);
+            page.extend_from_slice(&part.bytes[..read]);
+            Ok(read)
+        };
+        inflate(packed, limit, &mut take).map(|()| page)
     }
 
     fn goes_at_once(packed: &[u8]) -> bool {
-        at_once(&mut Decompressor::new(), packed, usize::MAX, &mut |_| true, &mut Vec::new()).is_some()
+        Buffers { inflater: Decompressor::new(), page: Vec::new() }.at_once(packed, usize::MAX).is_some()
     }
 
     #[test]
@@ -173,12 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn a_large_page_is_not_kept() {
-        let page = b"a 1\n".repeat(KEPT_BYTES_MAX / 4 + 1);
-        let (packed, mut kept) = (pack(GzBuilder::new(), &page), Vec::new());
-        let unpacked = at_once(&mut Decompressor::new(), &packed, usize::MAX, &mut |_| true, &mut kept);
-        assert!(unpacked.expect("one member").bytes() == page);
-        assert_eq!(kept.capacity(), 0);
+    fn a_large_page_is_never_in_memory_as_a_whole() {
+        let (page, mut longest) = (b"a 1\n".repeat(WHOLE_BYTES_MAX), 0);
+        let mut take = |part: PagePart<'_>| {
+            longest = longest.max(part.bytes.len());
+            Ok(part.bytes.len().saturating_sub(3))
+        };
+        inflate(&pack(GzBuilder::new(), &page), usize::MAX, &mut take).expect("valid");
+        assert_eq!(longest, PART_BYTES);
     }
 
     #[test]

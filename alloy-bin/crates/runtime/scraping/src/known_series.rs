@@ -4,12 +4,13 @@
 //! Groups that are mostly ended, or too many small ones, are *retired*: their lines count as new on the next page. Series
 //! are compared by the fingerprints of their labels whenever lines come and go, so this changes no sample.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
+use super::body::Body;
 use super::group::{Group, Lines};
 use super::handed_page;
-use super::page::{Counts, Exemplars, Found, FoundSamples, NewSeries, PageError, Reading, State};
+use super::page::{Counts, Exemplars, Found, FoundSamples, NewSeries, Reading, State};
+use alloy_formats::ByHash;
 use alloy_formats::telemetry::{KnownSamples, Metadata, STALE_NAN, SampleBatch};
 
 /// A group with fewer lines is small: it does not fill a record of the log.
@@ -91,10 +92,10 @@ impl KnownSeries {
     /// Reads a page without changing anything, and counts its samples even if it is refused.
     pub(super) fn read(
         &self,
-        page: &[u8],
+        page: &mut Body<'_>,
         reading: Reading<'_>,
         counts: &mut Counts,
-    ) -> Result<Found, PageError> {
+    ) -> anyhow::Result<Found> {
         reading.read(page, &self.groups, &self.exemplars, counts)
     }
 
@@ -116,8 +117,11 @@ impl KnownSeries {
         };
         let own = self.groups.iter().position(keeps_own);
         let (mut groups, went, used) = self.end_missing(known, own, &mut new, reading);
-        let added =
-            new.seen.iter().filter(|(series, seen)| seen.first.is_some() && !went.contains(series)).count();
+        let added = new
+            .seen
+            .iter()
+            .filter(|(series, seen)| seen.first.is_some() && !went.contains_key(series))
+            .count();
         let has_changed = !went.is_empty() || !new.is_empty();
         self.calm_pages = if has_changed { 0 } else { self.calm_pages.saturating_add(1) };
         self.retire_wasteful(&used);
@@ -152,12 +156,13 @@ impl KnownSeries {
         own: Option<usize>,
         new: &mut NewSeries,
         reading: Reading<'_>,
-    ) -> (Vec<KnownSamples>, HashSet<u64>, Vec<usize>) {
-        let (mut went, mut marked) = (HashSet::new(), HashSet::new());
+    ) -> (Vec<KnownSamples>, ByHash<bool>, Vec<usize>) {
+        // The value is true if the series has got its marker.
+        let mut went = ByHash::default();
         let (mut all, mut used) = (Vec::with_capacity(known.len() + 1), Vec::with_capacity(known.len()));
         for (number, (group, found)) in self.groups.iter_mut().zip(known).enumerate() {
             let (series, FoundSamples { states, points, extras }) = (group.lines.series, found);
-            let mut samples = KnownSamples::new(group.id, points, group.read());
+            let mut samples = group.samples(points);
             (samples.ended, samples.extras) = (group.ended.clone(), extras);
             let own_places = if own != Some(number) && group.has_own() { series..group.len() } else { 0..0 };
             for place in (0..series).filter(|place| states[*place] == State::Missing).chain(own_places) {
@@ -165,12 +170,12 @@ impl KnownSeries {
                 let fingerprint = group.fingerprints()[place];
                 let gets_marker = place >= series || group.lines.all[place].gets_marker();
                 let goes_on = new.seen.get(&fingerprint).is_some_and(|seen| seen.gets_marker);
-                if gets_marker && !goes_on && marked.insert(fingerprint) {
+                let is_marked = went.entry(fingerprint).or_default();
+                if gets_marker && !goes_on && !std::mem::replace(is_marked, true) {
                     samples.points[place] = (reading.time_ms, STALE_NAN);
                 } else {
                     samples.ended.push(place as u32);
                 }
-                went.insert(fingerprint);
                 group.ended.push(place as u32);
             }
             used.push(states.iter().filter(|state| **state == State::Found).count());
@@ -204,14 +209,18 @@ impl KnownSeries {
     ) -> KnownSamples {
         let series = new.lines.len();
         new.lines.append(&mut new.dropped);
-        let group = Group::new(Lines::shared(new.lines, series, &new.text), own, reading);
+        let group = Group::new(Lines::shared(new.lines, series, new.text), own, reading);
         if is_changing {
             new.fingerprints.extend(reading.fingerprints_of(own));
             group.fingerprints.get_or_init(|| new.fingerprints.into());
         }
         new.points.resize(group.len(), (0, 0.0));
-        let mut samples = KnownSamples::new(group.id, new.points, group.read());
+        let mut samples = group.samples(new.points);
         samples.extras = new.extras;
+        if !group.lines.text.is_long() {
+            own.iter().for_each(|name| reading.target.push_own(&mut new.labels, name, 0, 0.0));
+            samples = samples.with_labels(Arc::new(new.labels));
+        }
         self.groups.reserve_exact(1);
         self.groups.push(group);
         samples
@@ -219,11 +228,11 @@ impl KnownSeries {
 
     /// Makes a retired group of the previous owner's page. There is no other group until then.
     fn read_inherited(&mut self, reading: Reading<'_>) {
-        let Some((page, format)) = self.inherited.take().and_then(|handed| handed_page::unpack(&handed))
-        else {
-            return;
+        let Some(handed) = self.inherited.take() else { return };
+        let read = |page: &mut Body<'_>, format| {
+            self.read(page, Reading { format, ..reading }, &mut Counts::default()).ok()
         };
-        if let Ok(found) = self.read(&page, Reading { format, ..reading }, &mut Counts::default()) {
+        if let Some(found) = handed_page::unpack(&handed, read) {
             self.add_group(found.new, &[], true, reading);
             self.groups.iter_mut().for_each(|group| group.is_retired = true);
         }

@@ -11,11 +11,13 @@
 //! | `fetch.rs` | one GET request with limits |
 //! | `metrics.rs` | metrics |
 //! | `in_flight.rs` | memory for pages that are being received |
-//! | `inflate.rs` | gzip -> page, in one step |
+//! | `body.rs` | a page as it was received -> its parts, within the memory budget |
+//! | `inflate.rs` | gzip -> page, in one step or in parts |
 //! | `page.rs` | page -> samples with the target's labels |
 //! | `policy.rs` | the rules for accepting pages |
 //! | `known_series.rs` | the series of the last page: those that come, stay and end |
-//! | `group.rs` | series that came together, and their text, which similar targets share |
+//! | `group.rs` | series that came together, which similar targets share |
+//! | `group_text.rs` | the compressed lines of a group |
 //! | `handed_page.rs` | the series of the last page, for the next owner |
 //! | `series_rules.rs` | relabeling rules for the series of pages |
 //! | `shape.rs` | the order of a series' labels, computed once for many series |
@@ -28,9 +30,11 @@
 //! are scraped here.
 #![forbid(unsafe_code)]
 
+mod body;
 pub mod discovery;
 mod fetch;
 mod group;
+mod group_text;
 mod handed_page;
 mod in_flight;
 mod inflate;

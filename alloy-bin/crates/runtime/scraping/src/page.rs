@@ -25,6 +25,7 @@ pub(crate) use self::known_lines::{FoundSamples, State};
 pub(crate) use self::line::Line;
 pub(crate) use self::new_series::NewSeries;
 use self::reader::Reader;
+use super::body::Body;
 use super::group::Group;
 use super::policy::Policy;
 use super::series_rules::SeriesRules;
@@ -32,8 +33,7 @@ use super::shape::Shapes;
 use super::target_labels::TargetLabels;
 use alloy_formats::telemetry::{Metadata, SampleBatch};
 use alloy_formats::{
-    Format, Item, ParseError, ProtobufError, TextFormat, parse_protobuf, parse_protobuf_into, parse_text,
-    parse_text_into,
+    Format, Item, PageSink, ParseError, ProtobufError, ProtobufParser, TextFormat, TextParser, parse_text,
 };
 
 /// The reason why a page was refused.
@@ -142,58 +142,57 @@ impl Reading<'_> {
     /// Reads the samples of the page, and counts them even if the page is refused. `exemplars` are those of the page before.
     pub(super) fn read(
         self,
-        page: &[u8],
+        page: &mut Body<'_>,
         groups: &[Group],
         exemplars: &Exemplars,
         counts: &mut Counts,
-    ) -> Result<Found, PageError> {
+    ) -> anyhow::Result<Found> {
         let mut excluded = HashSet::new();
         // There are at most two passes: the second one reads all lines of a repeated series as new ones.
         loop {
             let mut reader = Reader::new(self, groups, &excluded, exemplars);
-            if groups.is_empty() {
-                // All lines are new. A text that grows step by step would be in memory twice.
-                reader.new.text.reserve(page.len());
-            }
-            let parsed = match self.format {
-                // As in Prometheus, an empty answer is an empty page in every format.
-                _ if page.is_empty() => Ok(()),
-                Format::Text(format) => parse_text_into(page, format, &mut reader).map_err(PageError::from),
-                Format::Protobuf => {
-                    parse_protobuf_into(page, self.policy.histograms, &mut reader).map_err(PageError::from)
-                }
-            };
-            *counts = reader.counts;
+            let parsed = self.parse(page, &mut reader);
+            // A page that is too large or damaged has no samples.
+            let has_samples = parsed.as_ref().err().is_none_or(anyhow::Error::is::<PageError>);
+            *counts = if has_samples { reader.counts } else { Counts::default() };
             parsed?;
             reader.failed.take().map_or(Ok(()), Err)?;
             let conflicts = conflicts(&reader);
             if conflicts.is_empty() {
                 let samples = reader.known_samples + reader.new.lines.len();
                 self.check_samples(samples)?;
+                let Reader { known, new, exemplars, statements, .. } = reader;
                 let metadata =
-                    self.policy.metadata.then(|| reader.statements.metadata(|| self.metadata(page)));
-                let Reader { known, new, exemplars, .. } = reader;
-                return Ok(Found { known: known.found, new, samples, metadata, exemplars });
+                    self.policy.metadata.then(|| statements.metadata(|sink| self.parse(page, sink)));
+                return Ok(Found {
+                    known: known.found,
+                    new,
+                    samples,
+                    metadata: metadata.transpose()?,
+                    exemplars,
+                });
             }
             drop(reader);
             excluded.extend(conflicts);
         }
     }
 
-    /// Reads the metadata of a page that was accepted.
-    fn metadata(&self, page: &[u8]) -> Vec<Metadata> {
-        let mut all = Vec::new();
-        let mut note = |item: Item<'_, '_>| {
-            if let Item::Metadata(family, statement) = item {
-                metadata::note(&mut all, family, statement);
+    /// Passes the items of the page to `sink`.
+    fn parse(&self, page: &mut Body<'_>, sink: &mut impl for<'b> PageSink<'b>) -> anyhow::Result<()> {
+        match self.format {
+            Format::Text(format) => {
+                let (mut parser, mut is_empty) = (TextParser::new(format), true);
+                page.read(&mut |part| {
+                    // As in Prometheus, an empty answer is an empty page in every format.
+                    is_empty &= part.bytes.is_empty();
+                    Ok(if is_empty { 0 } else { parser.parse(part, sink).map_err(PageError::from)? })
+                })
             }
-        };
-        // Only an empty page can be refused here, and that has no metadata.
-        let _is_valid = match self.format {
-            Format::Text(format) => parse_text(page, format, &mut note).is_ok(),
-            Format::Protobuf => parse_protobuf(page, self.policy.histograms, &mut note).is_ok(),
-        };
-        all
+            Format::Protobuf => {
+                let mut parser = ProtobufParser::new(self.policy.histograms);
+                page.read(&mut |part| Ok(parser.parse(part, sink).map_err(PageError::from)?))
+            }
+        }
     }
 
     /// Returns the function that gives the lines of a group the labels that they have with these parameters.
@@ -238,15 +237,23 @@ impl Reading<'_> {
 }
 
 /// Returns the known lines that have to be read as new ones. These include those whose series a new line has too.
-fn conflicts(reader: &Reader<'_, '_>) -> Vec<Position> {
+fn conflicts(reader: &Reader<'_>) -> Vec<Position> {
     let mut conflicts = reader.conflicts.clone();
     if reader.new.lines.is_empty() {
         return conflicts;
     }
+    // Few series are new, so one bit of this table rules out most of the known ones.
+    let (mut may_be_new, bit) = ([0u64; 128], |series: u64| (series as usize / 64 % 128, 1 << (series % 64)));
+    reader.new.seen.keys().map(|series| bit(*series)).for_each(|(word, mask)| may_be_new[word] |= mask);
+    let is_new =
+        |series: u64| may_be_new[bit(series).0] & bit(series).1 != 0 && reader.new.seen.contains_key(&series);
     for (number, (group, found)) in reader.known.groups.iter().zip(&reader.known.found).enumerate() {
-        let on_page = (0..group.lines.series).filter(|at| found.states[*at] == State::Found);
-        let repeated = on_page.filter(|at| reader.new.seen.contains_key(&group.fingerprints()[*at]));
-        conflicts.extend(repeated.map(|at| (number, at)));
+        let states = &found.states[..group.lines.series];
+        if states.contains(&State::Found) {
+            let series = group.fingerprints().iter().zip(states).enumerate();
+            let repeated = series.filter(|(_, (series, state))| is_new(**series) && **state == State::Found);
+            conflicts.extend(repeated.map(|(at, _)| (number, at)));
+        }
     }
     conflicts
 }

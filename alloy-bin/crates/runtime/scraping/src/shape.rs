@@ -13,10 +13,10 @@ use alloy_formats::telemetry::{LabelName, Labels, SampleBatch};
 use alloy_formats::{LabelPair, Series};
 
 /// The shapes that were used last.
-pub(super) struct Shapes<'a, 'b> {
+pub(super) struct Shapes<'a> {
     target: &'a TargetLabels,
     policy: LabelPolicy,
-    recent: Vec<Shape<'b>>,
+    recent: Vec<Shape>,
     /// The index of the shape that was found last: the next series mostly has the same shape.
     last: usize,
 }
@@ -26,10 +26,10 @@ pub(super) struct Shapes<'a, 'b> {
 const RECENT_MAX: usize = 8;
 
 /// The sources of a series' labels, in the order of the labels.
-pub(super) struct Shape<'b> {
+pub(super) struct Shape {
     /// The names on the page, each with a flag that is true if its value is not empty. An empty
     /// value means that the label does not exist.
-    names: Vec<(Cow<'b, str>, bool)>,
+    names: Vec<(Box<str>, bool)>,
     parts: Vec<Part>,
 }
 
@@ -45,14 +45,14 @@ enum Part {
 /// The error for a label name that a series would have twice.
 pub(super) struct Twice(pub(super) String);
 
-impl<'a, 'b> Shapes<'a, 'b> {
+impl<'a> Shapes<'a> {
     pub(super) fn new(target: &'a TargetLabels, policy: LabelPolicy) -> Self {
         Shapes { target, policy, recent: Vec::new(), last: 0 }
     }
 
     /// Finds or creates the shape of a series with these labels.
-    pub(super) fn of(&mut self, labels: &[LabelPair<'b>]) -> Result<&Shape<'b>, Twice> {
-        let fits = |shape: &Shape<'_>| shape.fits(labels);
+    pub(super) fn of(&mut self, labels: &[LabelPair<'_>]) -> Result<&Shape, Twice> {
+        let fits = |shape: &Shape| shape.fits(labels);
         if !self.recent.get(self.last).is_some_and(fits) {
             self.last = match self.recent.iter().position(fits) {
                 Some(found) => found,
@@ -62,7 +62,7 @@ impl<'a, 'b> Shapes<'a, 'b> {
         Ok(&self.recent[self.last])
     }
 
-    fn add(&mut self, labels: &[LabelPair<'b>]) -> Result<usize, Twice> {
+    fn add(&mut self, labels: &[LabelPair<'_>]) -> Result<usize, Twice> {
         let shape = Shape::new(labels, self.target, self.policy)?;
         if self.recent.len() < RECENT_MAX {
             self.recent.push(shape);
@@ -74,20 +74,18 @@ impl<'a, 'b> Shapes<'a, 'b> {
     }
 }
 
-impl<'b> Shape<'b> {
+impl Shape {
     fn fits(&self, labels: &[LabelPair<'_>]) -> bool {
         self.names.len() == labels.len()
-            && self
-                .names
-                .iter()
-                .zip(labels)
-                .all(|((name, has_value), (other, value))| *has_value != value.is_empty() && name == other)
+            && self.names.iter().zip(labels).all(|((name, has_value), (other, value))| {
+                *has_value != value.is_empty() && **name == **other
+            })
     }
 
     /// Sorts the labels of the target and the non-empty labels of the page. If both have a label,
     /// the policy decides: either the page's label is renamed, or the target's label is left out,
     /// even if the page's label is empty.
-    fn new(labels: &[LabelPair<'b>], target: &TargetLabels, policy: LabelPolicy) -> Result<Self, Twice> {
+    fn new(labels: &[LabelPair<'_>], target: &TargetLabels, policy: LabelPolicy) -> Result<Self, Twice> {
         enum Source<'t> {
             Metric,
             Page(usize),
@@ -132,7 +130,7 @@ impl<'b> Shape<'b> {
             });
         }
         flush(&mut run, &mut parts);
-        let names = labels.iter().map(|(name, value)| (name.clone(), !value.is_empty())).collect();
+        let names = labels.iter().map(|(name, value)| (name.as_ref().into(), !value.is_empty())).collect();
         Ok(Shape { names, parts })
     }
 

@@ -8,6 +8,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
+use super::body::Body;
 use super::fetch::{Fetcher, TooLarge};
 use super::known_series::KnownSeries;
 use super::metrics::ScrapeMetrics;
@@ -415,17 +416,19 @@ impl TargetScraper {
         self.received_bytes = u32::try_from(fetched.received_bytes()).unwrap_or(u32::MAX);
         let content_type = fetched.content_type.as_deref();
         let reading = reading(&self.spec, &self.settings, time_ms);
-        let read = |page: &[u8]| -> anyhow::Result<_> {
-            // An empty answer needs no content type.
-            let format = match Format::from_content_type(content_type, self.settings.fallback) {
-                Err(_) if page.is_empty() => reading.format,
-                format => format?,
-            };
-            Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.len()))
+        let read = |page: &mut Body<'_>| {
+            let format = Format::from_content_type(content_type, self.settings.fallback);
+            let format = format.or_else(|error| {
+                // An empty answer needs no content type.
+                page.read(&mut |part| Ok(part.bytes.len()))?;
+                anyhow::ensure!(page.page_bytes == 0, error);
+                Ok(reading.format)
+            })?;
+            Ok((self.series.read(page, Reading { format, ..reading }, counts)?, page.page_bytes))
         };
         let (read, memory) = fetched.with_page(self.spec.labels.bytes(), self.series.lines(), read).await?;
         self.memory = Some(Box::new(memory));
-        read
+        Ok(read)
     }
 
     /// Creates staleness markers for all series that the target had.

@@ -6,7 +6,7 @@
 use memchr::memchr;
 use twox_hash::xxhash3_128::Hasher;
 
-use super::{Scanner, TextFormat, number, parse_text, token};
+use super::{TextFormat, TextParser, number, parse_text, token};
 use crate::page_item::Item;
 use crate::telemetry::MetricType;
 
@@ -155,7 +155,7 @@ impl Outline {
         let line = &tail[..memchr(b'\n', tail).map_or(tail.len(), |newline| newline + 1)];
         let text = std::str::from_utf8(line).ok()?;
         let metric_type = MetricType::Unknown;
-        let mut scanner = Scanner { text, bytes: line, at: 0, format: self.format, metric_type };
+        let mut scanner = TextParser { format: self.format, metric_type, lines: 0 }.scanner(text);
         let timestamp_ms = scanner.timestamp().ok()?;
         scanner.end_of_line().ok()?;
         Some((timestamp_ms, line.len()))

@@ -30,6 +30,9 @@ impl Default for SeriesId {
 /// Returns a batch with the series of a [`SeriesId`] and any times and values.
 pub type ReadSeries = Arc<dyn Fn() -> SampleBatch + Send + Sync>;
 
+/// Passes the result of a [`ReadSeries`] to a function in several batches, so that it is never in memory as a whole.
+pub type ReadParts = Arc<dyn Fn(&mut dyn FnMut(&SampleBatch)) + Send + Sync>;
+
 /// The samples that a batch has of one group of series. A series' *place* is its index in the group.
 #[derive(Clone)]
 pub struct KnownSamples {
@@ -43,17 +46,31 @@ pub struct KnownSamples {
     pub extras: Vec<(u32, Extras)>,
     read: ReadSeries,
     labels: OnceLock<Arc<SampleBatch>>,
+    parts: Option<ReadParts>,
+    /// Set when `parts` is called.
+    read_parts: OnceLock<()>,
 }
 
 impl KnownSamples {
     /// Creates a sample for each series of the group. `read` is called only if somebody needs the labels.
     pub fn new(series: SeriesId, points: Vec<(i64, f64)>, read: ReadSeries) -> Self {
-        KnownSamples { series, points, ended: Vec::new(), extras: Vec::new(), read, labels: OnceLock::new() }
+        let (ended, extras, labels, read_parts) = Default::default();
+        KnownSamples { series, points, ended, extras, read, labels, parts: None, read_parts }
     }
 
     /// Adds the result of `read`, for a caller that has it anyway.
     pub fn with_labels(self, labels: Arc<SampleBatch>) -> Self {
         KnownSamples { labels: labels.into(), ..self }
+    }
+
+    /// Adds a function that reads the series in parts. This is for large groups, because each consumer calls it anew.
+    pub fn with_parts(self, parts: ReadParts) -> Self {
+        KnownSamples { parts: Some(parts), ..self }
+    }
+
+    /// Returns the function that reads the series in parts, if the group has one.
+    pub fn parts(&self) -> Option<&ReadParts> {
+        self.parts.as_ref()
     }
 
     /// Returns the function that reads the series.
@@ -68,9 +85,24 @@ impl KnownSamples {
         (labels.len() == self.points.len()).then_some(labels)
     }
 
+    /// Passes the series of all places to `visit`, in one or several batches. Returns false if their number is not that of the
+    /// points.
+    pub fn for_each_part(&self, visit: &mut dyn FnMut(&SampleBatch)) -> bool {
+        let Some(parts) = self.parts.as_ref().filter(|_| self.labels.get().is_none()) else {
+            return self.labels().map(visit).is_some();
+        };
+        self.read_parts.get_or_init(|| ());
+        let mut series = 0;
+        parts(&mut |part| {
+            series += part.len();
+            visit(part);
+        });
+        series == self.points.len()
+    }
+
     /// Returns true if somebody has needed the labels.
     pub fn was_read(&self) -> bool {
-        self.labels.get().is_some()
+        self.labels.get().is_some() || self.read_parts.get().is_some()
     }
 
     /// Returns the number of samples.

@@ -71,7 +71,7 @@ pub struct LabelsRef<'a>(&'a [u8]);
 
 impl<'a> LabelsRef<'a> {
     /// Wraps a set that was packed by [`push_pair`], sorted by name.
-    pub(super) fn from_packed(packed: &'a [u8]) -> Self {
+    pub(crate) fn from_packed(packed: &'a [u8]) -> Self {
         LabelsRef(packed)
     }
 

@@ -34,7 +34,7 @@ mod work;
 
 pub use crate::{metrics, write_metrics};
 pub use definition::{LabelValues, Metric, MetricValue};
-pub use known_series::{ByGroup, KnownSamples, Place, ReadSeries, SeriesId};
+pub use known_series::{ByGroup, KnownSamples, Place, ReadParts, ReadSeries, SeriesId};
 pub use labels::{LabelName, Labels, LabelsRef};
 pub use lane::{is_shared_lane, lane_key, shared_lane};
 pub use lanes::Lanes;

@@ -120,7 +120,14 @@ impl Record {
     fn choose<'a>(&mut self, samples: &Samples<'a>) -> Result<Chosen<'a>, Unfit> {
         let mut chosen = Chosen { points: Vec::with_capacity(self.places.len()), ..Chosen::default() };
         let Some(states) = &samples.places else {
-            self.places.iter().for_each(|place| chosen.points.push(samples.points[place]));
+            match &self.places {
+                Places::Run(run) => {
+                    chosen.points.extend_from_slice(&samples.points[run.start as usize..run.end as usize])
+                }
+                Places::List(list) => {
+                    chosen.points.extend(list.iter().map(|place| samples.points[*place as usize]))
+                }
+            }
             return if self.ended.is_empty() { Ok(chosen) } else { Err(Unfit) };
         };
         let mut had_ended = vec![false; self.places.len()];

@@ -17,6 +17,14 @@ pub(super) const RUN_MIN: usize = 384;
 /// series changes the series of one record, not of all that follow.
 const RUN_STEP: u64 = 256;
 
+/// The most samples in a record of a group. Larger records compress little better, and fill requests less well.
+const RECORD_MAX: usize = 700;
+
+/// Returns the number of samples in a record of a group, so that whole records fill a request of `max` samples.
+pub(super) fn record_samples(max: usize) -> usize {
+    max / max.div_ceil(RECORD_MAX)
+}
+
 /// The key of all hashes. Without it, nobody can choose labels with equal hashes.
 static KEY: LazyLock<Key> = LazyLock::new(|| {
     let random = RandomState::new();

@@ -10,12 +10,13 @@ use super::arguments::{EndpointArguments, Message};
 use super::last_records::{GroupRecords, LastRecords, PlainRecords};
 use super::order::sort_by_identifier;
 use super::record::{Places, Record, Samples, Unfit};
-use super::series::{Hashes, unique_fingerprint};
+use super::series::{Hashes, record_samples, unique_fingerprint};
 use super::{FORM, REQUEST_BYTES};
 use alloy_delivery::{Piece, Series};
-use alloy_formats::telemetry::{ByGroup, KnownSamples, Labels, Metadata, Sample, SampleBatch};
+use alloy_formats::telemetry::{ByGroup, KnownSamples, Labels, Metadata, Place, Sample, SampleBatch};
 use alloy_formats::{
-    Changes, PreparedRequest, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, compress, raw_samples,
+    Changes, PreparedRequest, RemoteWrite2Encoder, RemoteWriteEncoder, Sends, SeriesTable, compress,
+    raw_samples,
 };
 use alloy_relabel::{CacheLimit, Relabeler};
 
@@ -34,7 +35,7 @@ pub(super) struct Shaping {
     /// The encoders. They add the external labels if there are no rules.
     first: RemoteWriteEncoder,
     second: RemoteWrite2Encoder,
-    last: LastRecords,
+    pub(super) last: LastRecords,
 }
 
 /// The requirements of an endpoint. Endpoints without rules and with the same requirements get the
@@ -149,18 +150,24 @@ impl Work<'_> {
     /// Divides the series of a group into records. Native histograms get records of their own, because an endpoint
     /// may not take them.
     fn encode_group(&self, group: &KnownSamples) -> Vec<Record> {
-        let metadata = match self.batch.shared_metadata() {
-            Some(metadata) => metadata,
-            None => group.labels().map_or(&[][..], SampleBatch::metadata),
-        };
-        let (histograms, numbers) = group.samples().partition(|(_, sample)| sample.histogram().is_some());
-        let mut records = Vec::new();
-        for samples in [numbers, histograms] {
-            let (places, samples) = sort_by_identifier(samples);
-            for run in Hashes::new(&samples).runs(self.shaping.wants.max_samples) {
-                let plain = samples[run.clone()].iter().map(|sample| Sample { extras: None, ..*sample });
-                let request = self.prepare(plain, metadata);
-                records.push(Record::new(unique_fingerprint(), Places::new(&places[run]), request));
+        let Some(table) = SeriesTable::of(group) else { return Vec::new() };
+        let metadata = self.batch.shared_metadata().map_or(table.metadata(), |metadata| metadata);
+        let (mut numbers, mut histograms) = (Vec::with_capacity(group.len()), Vec::new());
+        for (place, state) in (0..).zip(group.places()) {
+            match state {
+                Place::Ended => {}
+                Place::With(extras) if extras.histogram.is_some() => histograms.push(place),
+                _ => numbers.push(place),
+            }
+        }
+        let (mut records, mut series) = (Vec::new(), SampleBatch::default());
+        for mut places in [numbers, histograms] {
+            sort_by_identifier(&mut places, |place| table.pairs(*place));
+            // NOTE: similar targets share the memory of their records only if these begin at the same series.
+            for places in places.chunks(record_samples(self.shaping.wants.max_samples)) {
+                table.fill(&mut series, places);
+                let request = self.prepare(series.iter(), metadata);
+                records.push(Record::new(unique_fingerprint(), Places::new(places), request));
             }
         }
         records.shrink_to_fit();
@@ -170,7 +177,8 @@ impl Work<'_> {
     /// Adds the pieces of a batch whose series are recognized only by their labels. Its records begin at the same series as
     /// those of the source's last batch, so that the log can refer to these.
     fn plain(&self, mut last: PlainRecords, pieces: &mut Vec<Piece>) -> PlainRecords {
-        let (_, samples) = sort_by_identifier((0..).zip(self.batch.iter()).collect());
+        let mut samples: Vec<_> = self.batch.iter().collect();
+        sort_by_identifier(&mut samples, |sample| sample.labels.packed_pairs().map(|(_, pair)| pair));
         let points: Vec<_> = samples.iter().map(|sample| (sample.timestamp_ms, sample.value)).collect();
         let (metadata, all) = (self.batch.metadata(), self.samples(&points));
         let hashes = Hashes::new(&samples);

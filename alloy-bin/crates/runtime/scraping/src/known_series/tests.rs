@@ -2,9 +2,11 @@
 
 mod model;
 
+use std::collections::HashSet;
+
 use super::*;
 use crate::policy::Policy;
-use crate::{SeriesRules, TargetLabels};
+use crate::{PageError, SeriesRules, TargetLabels};
 use alloy_formats::telemetry::Sample;
 use alloy_formats::{Format, TextFormat};
 
@@ -16,7 +18,9 @@ impl Reading<'_> {
 
     pub(crate) fn batch_and_counts(self, page: &[u8], counts: &mut Counts) -> Result<SampleBatch, PageError> {
         let mut series = KnownSeries::default();
-        let found = series.read(page, self, counts)?;
+        let found = series
+            .read(&mut Body::plain(page), self, counts)
+            .map_err(|error| error.downcast::<PageError>().unwrap())?;
         Ok(series.follow(Some(found), self).into_batch(&[], self))
     }
 }
@@ -46,7 +50,8 @@ impl Target {
             (&TargetLabels::new([]), &SeriesRules::default(), Counts::default());
         let (format, policy) = (Format::Text(self.format), self.policy);
         let reading = Reading { target, format, policy, rules, own: &["up"], lane: 0, time_ms: 10 };
-        let found = page.map(|page| self.series.read(page.as_bytes(), reading, &mut counts).unwrap());
+        let found = page
+            .map(|page| self.series.read(&mut Body::plain(page.as_bytes()), reading, &mut counts).unwrap());
         let followed = self.series.follow(found, reading);
         self.changes = (followed.added, counts.repeated);
         self.batch = followed.into_batch(&[-1.0], reading);
@@ -157,7 +162,13 @@ fn a_long_page_is_handed_over_in_the_shorter_form() {
     let long = target.series.hand_over(1 << 20).unwrap();
     let short = target.series.hand_over(long.len() - 2).unwrap();
     assert!(short.len() < long.len() - 2);
-    assert_eq!(handed_page::unpack(&short).unwrap(), handed_page::unpack(&long).unwrap());
+    let unpack = |page: &mut Body<'_>, format| {
+        let mut bytes = Vec::new();
+        page.read(&mut |part| Ok(std::io::Write::write(&mut bytes, part.bytes)?))
+            .ok()
+            .map(|()| (bytes, format))
+    };
+    assert_eq!(handed_page::unpack(&short, unpack).unwrap(), handed_page::unpack(&long, unpack).unwrap());
     assert_eq!(target.series.hand_over(100), None);
 }
 
@@ -239,7 +250,7 @@ fn series_in_protobuf_are_recognized_one_by_one() {
     // Each page keeps the families of one file, and gets those of another.
     for page in families.windows(2).map(<[_]>::concat) {
         let Ok(expected) = reading.batch(&page) else { continue };
-        let found = series.read(&page, reading, &mut Counts::default()).unwrap();
+        let found = series.read(&mut Body::plain(&page), reading, &mut Counts::default()).unwrap();
         recognized += found.samples - found.new.lines.len();
         assert_eq!(
             samples(&series.follow(Some(found), reading).into_batch(&[], reading)),

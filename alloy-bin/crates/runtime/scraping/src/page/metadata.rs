@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use super::line::hash;
 use alloy_formats::telemetry::Metadata;
-use alloy_formats::{SharedValues, Statement};
+use alloy_formats::{Item, PageSink, SharedValues, Statement};
 
 /// A hash of the statements on a page.
 #[derive(Default, Hash)]
@@ -21,13 +21,18 @@ impl Statements {
     }
 
     /// Returns the metadata of a page with these statements. `read` is called if no other page has them.
-    pub(super) fn metadata(&self, read: impl FnOnce() -> Vec<Metadata>) -> Arc<Vec<Metadata>> {
-        let known = all_lists().get(self);
-        known.unwrap_or_else(|| {
-            let list = Arc::new(read());
-            all_lists().insert(self, &list);
-            list
-        })
+    pub(super) fn metadata(
+        &self,
+        read: impl FnOnce(&mut MetadataReader) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Arc<Vec<Metadata>>> {
+        if let Some(known) = all_lists().get(self) {
+            return Ok(known);
+        }
+        let mut reader = MetadataReader(Vec::new());
+        read(&mut reader)?;
+        let list = Arc::new(reader.0);
+        all_lists().insert(self, &list);
+        Ok(list)
     }
 }
 
@@ -37,15 +42,21 @@ fn all_lists() -> MutexGuard<'static, SharedValues<Vec<Metadata>>> {
     ALL.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Adds a statement to the metadata of its family. All statements about one family follow each other on the page.
-pub(super) fn note(metadata: &mut Vec<Metadata>, family: &str, statement: Statement<'_>) {
-    if metadata.last().is_none_or(|last| last.family != family) {
-        metadata.push(Metadata { family: family.to_owned(), ..Metadata::default() });
-    }
-    let Some(last) = metadata.last_mut() else { return };
-    match statement {
-        Statement::Type(metric_type) => last.metric_type = metric_type,
-        Statement::Help(help) => last.help = help.into_owned(),
-        Statement::Unit(unit) => last.unit = unit.to_owned(),
+/// Collects the metadata of a page that was accepted.
+pub(super) struct MetadataReader(Vec<Metadata>);
+
+impl<'b> PageSink<'b> for MetadataReader {
+    fn item(&mut self, item: Item<'_, 'b>) {
+        let Item::Metadata(family, statement) = item else { return };
+        // All statements about one family follow each other on the page.
+        if self.0.last().is_none_or(|last| last.family != family) {
+            self.0.push(Metadata { family: family.to_owned(), ..Metadata::default() });
+        }
+        let Some(last) = self.0.last_mut() else { return };
+        match statement {
+            Statement::Type(metric_type) => last.metric_type = metric_type,
+            Statement::Help(help) => last.help = help.into_owned(),
+            Statement::Unit(unit) => last.unit = unit.to_owned(),
+        }
     }
 }

@@ -6,7 +6,8 @@ use std::collections::hash_map::Entry;
 
 use super::Reading;
 use super::line::{Line, write_line};
-use alloy_formats::telemetry::Extras;
+use crate::group_text::TextWriter;
+use alloy_formats::telemetry::{Extras, LabelsRef, SampleBatch};
 use alloy_formats::{ByHash, Series};
 
 /// The series of a page that no group has, and their samples.
@@ -17,7 +18,9 @@ pub(crate) struct NewSeries {
     pub(crate) points: Vec<(i64, f64)>,
     pub(crate) extras: Vec<(u32, Extras)>,
     /// A page with one line for each of the series.
-    pub(crate) text: Vec<u8>,
+    pub(crate) text: TextWriter,
+    /// The labels of the series, unless the text is long. Receivers need them at once.
+    pub(crate) labels: SampleBatch,
     /// The lines whose series relabeling drops.
     pub(crate) dropped: Vec<Line>,
     /// The series by their fingerprints. This includes the agent's own series, once there is any other.
@@ -48,12 +51,12 @@ impl NewSeries {
     pub(super) fn push(
         &mut self,
         series: &Series<'_, '_>,
-        (line, fingerprint): (Line, u64),
+        (line, labels): (Line, LabelsRef<'_>),
         time_ms: i64,
         reading: Reading<'_>,
     ) -> bool {
         self.reserve_own(reading);
-        let gets_marker = reading.gets_marker(time_ms);
+        let (gets_marker, fingerprint) = (reading.gets_marker(time_ms), labels.fingerprint());
         let mut line = line.with_marker(gets_marker);
         let is_new_time = time_ms != reading.time_ms && self.seen_at.insert((fingerprint, time_ms));
         match self.seen.entry(fingerprint) {
@@ -74,7 +77,13 @@ impl NewSeries {
         self.lines.push(line);
         self.fingerprints.push(fingerprint);
         self.points.push((time_ms, series.value));
-        write_line(&mut self.text, series, gets_marker);
+        self.text.push(|text| write_line(text, series, gets_marker));
+        if !self.text.is_long() {
+            self.labels.push_labels(labels);
+            self.labels.push_value(0, 0.0);
+        } else if !self.labels.is_empty() {
+            self.labels = SampleBatch::default();
+        }
         true
     }
 

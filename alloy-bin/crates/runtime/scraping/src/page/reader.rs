@@ -15,7 +15,7 @@ use alloy_formats::telemetry::{Extras, LabelsRef, MetricType, SampleBatch};
 use alloy_formats::{Format, Item, PageSink, Series, Statement};
 
 /// The state of a pass over a page.
-pub(super) struct Reader<'a, 'b> {
+pub(super) struct Reader<'a> {
     reading: Reading<'a>,
     pub(super) known: KnownLines<'a>,
     pub(super) new: NewSeries,
@@ -34,12 +34,12 @@ pub(super) struct Reader<'a, 'b> {
     asked: Line,
     /// The line that was recognized last.
     current: Position,
-    shapes: Shapes<'a, 'b>,
+    shapes: Shapes<'a>,
     /// Room for the labels of one series.
     labels: SampleBatch,
 }
 
-impl<'a, 'b> Reader<'a, 'b> {
+impl<'a> Reader<'a> {
     pub(super) fn new(
         reading: Reading<'a>,
         groups: &'a [Group],
@@ -83,21 +83,32 @@ impl<'a, 'b> Reader<'a, 'b> {
         Some(time_ms)
     }
 
-    fn new_sample(&mut self, mut series: Series<'_, 'b>, line: Line) -> Result<(), PageError> {
+    fn new_sample(&mut self, mut series: Series<'_, '_>, line: Line) -> Result<(), PageError> {
         let Some(time_ms) = self.begin_sample(series.timestamp_ms) else { return Ok(()) };
         let policy = &self.reading.policy;
         if series.has_quoted_names && policy.names == NamePolicy::Legacy && !has_legacy_names(&series) {
             return Err(PageError::Name { series: shown(series.text) });
         }
-        let Some(fingerprint) = self.fingerprint(&series)? else {
+        let twice = |Twice(label)| PageError::LabelTwice { label, series: shown(series.text) };
+        self.labels.clear();
+        self.shapes.of(series.labels).map_err(twice)?.push(&series, &mut self.labels);
+        self.labels.push_value(0, 0.0);
+        let before = self.labels.iter().next().expect("one was pushed").labels;
+        let outcome = self.reading.rules.relabeler().map(|relabeler| relabeler.outcome(before));
+        let Some(labels) = outcome.as_ref().map_or(Some(before), |outcome| outcome.labels(before)) else {
             self.counts.relabeled -= 1;
             self.new.dropped.extend(self.failed.is_none().then_some(line));
             return Ok(());
         };
+        let text = || if outcome.is_some() { shown(&labels.to_string()) } else { shown(series.text) };
+        if outcome.is_some() && !labels.iter_bytes().any(|(name, _)| name == b"__name__") {
+            return Err(PageError::Nameless { series: text() });
+        }
+        self.check_labels(labels, text)?;
         if self.failed.is_some() {
             return Ok(());
         }
-        if !self.new.push(&series, (line, fingerprint), time_ms, self.reading) {
+        if !self.new.push(&series, (line, labels), time_ms, self.reading) {
             self.counts.repeated += 1;
             return Ok(());
         }
@@ -108,28 +119,7 @@ impl<'a, 'b> Reader<'a, 'b> {
         self.reading.check_samples(self.new.lines.len())
     }
 
-    /// Returns the fingerprint of the labels that a series has after relabeling, which the limits apply to. `None`: the
-    /// series is dropped.
-    fn fingerprint(&mut self, series: &Series<'_, 'b>) -> Result<Option<u64>, PageError> {
-        let twice = |Twice(label)| PageError::LabelTwice { label, series: shown(series.text) };
-        self.labels.clear();
-        self.shapes.of(series.labels).map_err(twice)?.push(series, &mut self.labels);
-        self.labels.push_value(0, 0.0);
-        let labels = self.labels.iter().next().expect("one was pushed").labels;
-        let Some(relabeler) = self.reading.rules.relabeler() else {
-            self.check_labels(labels, || shown(series.text))?;
-            return Ok(Some(labels.fingerprint()));
-        };
-        let outcome = relabeler.outcome(labels);
-        let Some(labels) = outcome.labels(labels) else { return Ok(None) };
-        let text = || shown(&labels.to_string());
-        if !labels.iter_bytes().any(|(name, _)| name == b"__name__") {
-            return Err(PageError::Nameless { series: text() });
-        }
-        self.check_labels(labels, text)?;
-        Ok(Some(labels.fingerprint()))
-    }
-
+    /// Checks the labels that a series has after relabeling.
     fn check_labels(&self, labels: LabelsRef<'_>, series: impl Fn() -> String) -> Result<(), PageError> {
         let policy = &self.reading.policy;
         if [policy.label_limit, policy.label_name_length_limit, policy.label_value_length_limit] == [0; 3] {
@@ -162,7 +152,7 @@ impl<'a, 'b> Reader<'a, 'b> {
     }
 }
 
-impl<'b> PageSink<'b> for Reader<'_, 'b> {
+impl<'b> PageSink<'b> for Reader<'_> {
     fn item(&mut self, item: Item<'_, 'b>) {
         match item {
             Item::Series(series) => {

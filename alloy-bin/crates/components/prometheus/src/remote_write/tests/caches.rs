@@ -86,7 +86,16 @@ impl Source {
                 }
                 batch
             };
-            let mut samples = KnownSamples::new(*series, points, Arc::new(read));
+            let mut samples = KnownSamples::new(*series, points, Arc::new(read.clone()));
+            if self.key == 1 {
+                samples = samples.with_parts(Arc::new(move |visit| {
+                    for series in read().iter() {
+                        let mut part = SampleBatch::new(1);
+                        part.push_as(series.labels, &series);
+                        visit(&part);
+                    }
+                }));
+            }
             samples.ended = ended.clone();
             for place in (0..numbers.len() as u32).filter(|_| has_extras) {
                 samples.extras.extend((random.below(5) == 0).then(|| (place, extras(random))));
@@ -192,6 +201,24 @@ fn requests_are_the_same_with_and_without_the_caches() {
     let (unread, based): (Vec<_>, Vec<_>) = (first..first + 15).map(check).unzip();
     let (unread, based) = (unread.iter().sum::<usize>(), based.iter().sum::<usize>());
     assert!(unread > 700 && based > 1000, "the caches were hardly used: {unread}, {based}");
+}
+
+#[test]
+fn targets_with_the_same_series_share_the_memory_of_all_their_records() {
+    let shaping = Shaping::new(&endpoint("").unwrap().endpoints[0], &Labels::new([("z", "1")]));
+    let bytes = [0, 1, 22].map(|key| {
+        let mut source = Source { key, groups: Vec::new(), metadata: metadata(0) };
+        source.add_series(5000);
+        let pieces =
+            shaping.pieces(&source.batch(&mut Random::new(1), 0), Message::First, &mut Made::default());
+        assert_eq!(
+            pieces[..3].iter().map(|piece| piece.items).sum::<u32>(),
+            1998,
+            "three records fill a request"
+        );
+        shaping.last.similar.bytes()
+    });
+    assert_eq!(bytes, [bytes[0]; 3]);
 }
 
 #[test]

@@ -2,12 +2,15 @@
 //! lines, while series, their spelling, policies, rules, clocks and owners change at random. `CACHE_SEED` sets the first seed.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::time::Instant;
+
+use flate2::read::GzEncoder;
 
 use super::*;
 use crate::shape::Shapes;
 use crate::{LabelPolicy, NamePolicy, TimestampPolicy};
-use alloy_config::{Body, Decode};
+use alloy_config::Decode;
 use alloy_formats::telemetry::Labels;
 use alloy_formats::{Item, parse_text};
 use alloy_relabel::{CacheLimit, Relabeler, Rules};
@@ -37,7 +40,7 @@ fn samples(batch: &SampleBatch) -> Samples {
 fn rules(text: &str) -> Rules {
     struct Blocks(Rules);
     impl Decode for Blocks {
-        fn decode(body: &mut Body<'_>) -> Self {
+        fn decode(body: &mut alloy_config::Body<'_>) -> Self {
             Blocks(Rules::read(body, "rule"))
         }
     }
@@ -190,13 +193,34 @@ impl Twin {
     fn scrape(&mut self, page: Option<&str>, time_ms: i64, at: &str) -> SampleBatch {
         let (mut series, mut model) = (std::mem::take(&mut self.series), std::mem::take(&mut self.model));
         let reading = self.reading(time_ms);
-        let found = page.and_then(|page| series.read(page.as_bytes(), reading, &mut Counts::default()).ok());
+        let found = page.and_then(|page| {
+            let mut packed = Vec::new();
+            GzEncoder::new(page.as_bytes(), flate2::Compression::fast()).read_to_end(&mut packed).unwrap();
+            // Most of the compressed pages are read in parts.
+            let mut body = if page.len() % 2 == 0 {
+                Body::gzip(&packed, usize::MAX)
+            } else {
+                Body::plain(page.as_bytes())
+            };
+            series.read(&mut body, reading, &mut Counts::default()).ok()
+        });
         let followed = series.follow(found, reading);
         let added = followed.added;
         let batch = followed.into_batch(&[1.0; 2], reading);
         assert_eq!((samples(&batch.clone()), added), model.follow(page, reading), "{at}: {page:?}");
         (self.series, self.model) = (series, model);
         batch
+    }
+}
+
+/// Checks that the labels of a group are the same in whichever way they are read.
+fn check_parts(group: &KnownSamples, at: &str) {
+    let texts = |batch: &SampleBatch| Vec::from_iter(batch.iter().map(|series| series.labels.to_string()));
+    let (whole, mut in_parts) = (texts(&group.read()()), Vec::new());
+    assert_eq!(texts(group.labels().expect(at)), whole, "{at}");
+    if let Some(parts) = group.parts() {
+        parts(&mut |part| in_parts.extend(texts(part)));
+        assert_eq!(in_parts, whole, "{at}");
     }
 }
 
@@ -217,6 +241,9 @@ fn check(seed: u64) -> (usize, usize) {
         batch.set_source(step as u64 % 3);
         let relabeled = cached.relabel_known(&batch, Instant::now());
         assert_eq!(samples(&relabeled), samples(&plain.relabel(&batch, Instant::now())), "{at}");
+        for batch in [&relabeled, &batch] {
+            batch.groups().unwrap().iter().for_each(|group| check_parts(group, &at));
+        }
         let again = batch
             .groups()
             .unwrap()

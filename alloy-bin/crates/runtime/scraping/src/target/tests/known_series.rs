@@ -29,7 +29,7 @@ async fn of_a_page_with_known_series_only_the_values_are_read() {
         living.end().await;
         let series: Vec<_> = batches.iter().map(SampleBatch::series_id).collect();
         assert!(series.iter().all(|one| one.is_some() && *one == series[0]), "{series:?}");
-        assert!(!batches.iter().any(SampleBatch::was_read));
+        assert!(!batches[1..].iter().any(SampleBatch::was_read));
         let read: Vec<Vec<Seen>> = batches.iter().map(Seen::all).collect();
         let names = |batch: &[Seen]| batch.iter().map(|seen| seen.labels.clone()).collect::<Vec<_>>();
         for (number, (batch, seen)) in batches.iter().zip(&read).enumerate() {
