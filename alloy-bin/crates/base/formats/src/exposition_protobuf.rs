@@ -97,8 +97,9 @@ impl ProtobufParser {
             let given =
                 family.and_then(|family| Family::read(family)?.give(self.histograms, &mut names, sink));
             given.map_err(|(place, expected)| {
-                // `place` is always a slice of the part.
-                let at = (place.as_ptr() as usize).saturating_sub(body.as_ptr() as usize).min(body.len());
+                // An empty `place` may lie outside the page. Then the beginning of the family stands for it.
+                let at = (place.as_ptr() as usize).wrapping_sub(body.as_ptr() as usize);
+                let at = if (read..=body.len()).contains(&at) { at } else { read };
                 ProtobufError { at: self.bytes + at, expected }
             })?;
             read = body.len() - rest.len();

@@ -159,6 +159,13 @@ fn histograms_are_read_in_the_form_that_is_wanted() {
 }
 
 #[test]
+fn a_field_of_the_wrong_type_is_reported_at_its_family() {
+    // The name of the second family is a number.
+    let error = read(b"\x03\x0a\x01a\x02\x08\x01", Histograms::Classic).unwrap_err();
+    assert_eq!((error.at, error.expected), (4, "bytes behind their length"));
+}
+
+#[test]
 fn a_gauge_of_floats_stays_one() {
     let floats = model::Histogram {
         sample_count_float: 2.5,
