@@ -1,5 +1,5 @@
-//! Keeps the bases that a sender has read while it is behind. Many records refer to each of them, and preparing a base takes
-//! ten times as long as making the body of a record.
+//! Keeps the bases that a sender has read while it is behind. Many records refer to each of them, and preparing a base for each
+//! record would double the CPU time of sending a backlog.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -44,14 +44,14 @@ impl<'a> Body<'a> {
         Body { gzip_limit: Some(limit), ..Body::plain(bytes) }
     }
 
-    /// Returns true if the page probably is heavy work. Found out later, that would make its beginning be read twice.
+    /// Returns true if the page probably is heavy work. If that turns out while it is read, it is read again.
     pub(super) fn seems_heavy(&self, costs: Costs) -> bool {
         let bytes = costs.bytes(self.stated_bytes(), costs.last_samples);
         costs.last_samples > LIGHT_SAMPLES || bytes > LIGHT_BYTES / 8 * 7
     }
 
     /// Lets the page take its memory from this empty reservation. A large page that may exceed a limit is first decompressed
-    /// without parsing, which refuses it in a tenth of the time.
+    /// without parsing, which refuses it much sooner.
     pub(super) fn within(mut self, memory: &'a mut Reservation, costs: Costs) -> anyhow::Result<Self> {
         let mut skip = |part: PagePart<'_>| Ok(part.bytes.len());
         if self.gzip_limit.is_some_and(|limit| self.stated_bytes() >= limit) {

@@ -29,7 +29,7 @@ const IDLE: Duration = Duration::from_secs(5);
 
 /// The largest page that is decompressed in one step, and the largest buffer that is kept. Tests have short pages.
 pub(super) const WHOLE_BYTES_MAX: usize = if cfg!(test) { 200 } else { 3 << 20 };
-/// The usual size of a part, which fits into the processor's second cache.
+/// The usual size of a part, which fits into the processor's L2 cache.
 const PART_BYTES: usize = if cfg!(test) { 50 } else { 256 << 10 };
 
 /// The most buffers that are kept. There are only as many as pages were read at the same time.

@@ -47,7 +47,7 @@ pub struct KnownSamples {
     read: ReadSeries,
     labels: OnceLock<Arc<SampleBatch>>,
     parts: Option<ReadParts>,
-    /// Set when `parts` is called.
+    /// This is set when `parts` is called.
     read_parts: OnceLock<()>,
 }
 
