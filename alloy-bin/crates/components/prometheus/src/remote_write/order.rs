@@ -15,12 +15,12 @@ pub(super) fn sort_by_identifier<'a, S, L>(all: &mut [S], labels: impl Fn(&S) ->
 where
     L: Iterator<Item = &'a [u8]>,
 {
-    // One record has them all.
+    // So few series fit into one record, so their order does not matter.
     if all.len() <= RUN_MIN {
         return;
     }
     let long = |series: &S| labels(series).filter(|label| label.len() >= IDENTIFIER_BYTES);
-    // The long labels that all series have mostly are the target's own.
+    // A long label that every series has identifies nothing. It usually is one of the target's labels.
     let mut shared: Vec<_> = long(&all[0]).collect();
     for series in &*all {
         shared.retain(|label| long(series).any(|other| other == *label));

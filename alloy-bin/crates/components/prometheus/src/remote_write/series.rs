@@ -17,7 +17,7 @@ pub(super) const RUN_MIN: usize = 384;
 /// series changes the series of one record, not of all that follow.
 const RUN_STEP: u64 = 256;
 
-/// The most samples in a record of a group. Larger records compress little better, and fill requests less well.
+/// The most samples in a record of a group. Larger records are hardly smaller per sample, and leave more of a request unused.
 const RECORD_MAX: usize = 700;
 
 /// Returns the number of samples in a record of a group, so that whole records fill a request of `max` samples.
