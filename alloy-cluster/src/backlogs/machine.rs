@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::backlog::Backlog;
+use super::cut_off::CutOff;
 use super::peers::Peers;
 use super::wire::{self, Absent, Message, Revision};
 use crate::lease::VIEW_RECOVERY;
-use crate::{Key, NodeName, View};
+use crate::{Key, Lease, NodeName, View};
 
 /// The time after its start in which a node that sees no other member sends nothing, because it may still be joining.
 const JOIN_PATIENCE: Duration = Duration::from_secs(2);
@@ -43,6 +44,8 @@ const ABSENT_MAX: usize = 256;
 /// 3. A living member is awaited until it has delivered nothing for twice that time, and at least a minute, while the
 ///    destination took this node's data.
 /// 4. A node that was stalled or cut off sends nothing until it has exchanged reports with the members again.
+/// 5. A node that is cut off with a backlog holds the later records of these keys, if it is given its
+///    [lease](Backlogs::set_lease). The hold ends 2.5 s after it reaches the destination or a member, or after `wait`.
 ///
 /// Members that speak only version 2 of the protocol neither report nor wait.
 pub struct Backlogs {
@@ -62,6 +65,7 @@ pub struct Backlogs {
     starting_since: Option<Instant>,
     /// Set while this node may lack reports: after an interruption, or when a member is gone before it has reported.
     recovery: Option<Recovery>,
+    cut_off: CutOff,
     delivering_since: Option<Instant>,
     outgoing: VecDeque<(NodeName, Bytes)>,
 }
@@ -121,6 +125,7 @@ impl Backlogs {
             changes: 0,
             starting_since: Some(now),
             recovery: None,
+            cut_off: CutOff::default(),
             delivering_since: None,
             outgoing: VecDeque::new(),
         }
@@ -157,6 +162,13 @@ impl Backlogs {
         self.review(now);
     }
 
+    /// Sets this node's current lease, which tells whether it is cut off. Call this at least once a second.
+    pub fn set_lease(&mut self, now: Instant, lease: &Lease) {
+        if let Some(own) = &self.own {
+            self.cut_off.set_since(now, lease.cut_off_since(now), own, self.wait);
+        }
+    }
+
     /// Sets this node's backlog. Until the first call, the members assume the one that it had before its restart.
     pub fn set_own(&mut self, now: Instant, backlog: Backlog) {
         let due = match &self.own {
@@ -166,6 +178,7 @@ impl Backlogs {
             }
             _ => self.peers.next_report,
         };
+        self.cut_off.handle_own(now, &backlog);
         self.own = Some(backlog);
         self.report_by(due);
     }
@@ -201,6 +214,7 @@ impl Backlogs {
     /// Returns true if this node may send its record of the key with this time.
     pub fn may_send(&self, key: Key, time: u64) -> bool {
         self.is_ready()
+            && !self.cut_off.holds(key, time)
             && !self.others.values().any(|other| other.is_awaited && other.backlog.precedes(key, time))
     }
 
@@ -248,6 +262,7 @@ impl Backlogs {
     /// Does all work that is due at `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.review(now);
+        self.cut_off.handle_timeout(now);
         let due = self.peers.take_due(now);
         if due.is_empty() {
             return;
@@ -269,7 +284,8 @@ impl Backlogs {
         let recovery = self.recovery.as_ref().map(|recovery| {
             recovery.since + if recovery.has_view_recovered { START_PATIENCE } else { VIEW_RECOVERY }
         });
-        others.chain(self.peers.deadline()).chain(self.ready_at()).chain(recovery).min()
+        let own = [self.peers.deadline(), self.ready_at(), recovery, self.cut_off.deadline()];
+        others.chain(own.into_iter().flatten()).min()
     }
 
     /// Returns the next message to send, with its receiver.

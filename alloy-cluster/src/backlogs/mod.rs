@@ -4,6 +4,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `backlog.rs` | [`Backlog`]: the undelivered data of one member |
+//! | `cut_off.rs` | the records that a node holds while it hears no other member |
 //! | `machine.rs` | [`Backlogs`]: the backlogs of all members, and how long each is awaited |
 //! | `peers.rs` | which members have this node's last report, and when it is sent again |
 //! | `wire.rs` | the byte format of the messages and of the saved state |
@@ -16,6 +17,7 @@
 //! ```
 
 mod backlog;
+mod cut_off;
 mod machine;
 mod peers;
 mod wire;

@@ -103,6 +103,7 @@ impl World {
         for (name, backlogs) in &mut self.running {
             let disk = self.disks.get_mut(name).expect("each node has one");
             backlogs.set_view(now, self.network.view(name.as_str()).clone());
+            backlogs.set_lease(now, &self.network.swim(name.as_str()).lease());
             let is_delivering = !self.failing.contains(name);
             backlogs.set_delivering(now, is_delivering);
             if is_delivering {
@@ -278,4 +279,43 @@ fn a_node_that_starts_before_a_death_is_noticed_waits_for_the_backlog_of_the_dea
         world.run(15);
         assert_eq!(world.arrived, [(20, 2)], "seed {seed}");
     }
+}
+
+#[test]
+fn a_node_that_is_cut_off_with_a_backlog_does_not_overtake_the_records_that_wait_for_it() {
+    // The shorter time ends before the node has declared the others down.
+    for (names, seconds) in [(&["a", "b"][..], 25), (&["a", "b", "c"], 8), (&["a", "b", "c"], 25)] {
+        let mut world = World::new(1, names);
+        world.failing.insert("a".into());
+        world.accept_and_announce("a", 10, 1);
+        world.network.partition(&["a"]);
+        world.loss = 1.0;
+        world.run(5);
+        world.disk("b").records.insert((20, 1));
+        world.disk("a").records.extend([(30, 1), (30, 2)]);
+        world.run(seconds - 5);
+        // The node reaches the destination before it hears a member.
+        world.failing.clear();
+        world.run(1);
+        assert_eq!(world.arrived, [(10, 1), (30, 2)], "{names:?}, {seconds} s");
+        world.network.heal();
+        world.loss = 0.0;
+        world.network.rejoin(&"a".into());
+        world.run(5);
+        assert_eq!(world.arrived[2..], [(20, 1), (30, 1)], "{names:?}, {seconds} s");
+    }
+}
+
+#[test]
+fn a_node_that_has_survived_all_others_sends_its_backlog_soon_after_the_destination_is_back() {
+    let mut world = World::new(1, &["a", "b", "c"]);
+    world.failing.insert("a".into());
+    world.accept_and_announce("a", 10, 1);
+    world.crash("b");
+    world.crash("c");
+    world.run(20);
+    world.disk("a").records.extend([(20, 1), (30, 1)]);
+    world.failing.clear();
+    world.run(3);
+    assert_eq!(world.arrived, [(10, 1), (20, 1), (30, 1)]);
 }

@@ -62,7 +62,7 @@ impl Reader {
         loop {
             if checked.elapsed() >= HELD_INTERVAL {
                 checked = Instant::now();
-                self.read_again(&gate.release()).await;
+                self.read_released().await;
                 self.read_deferred().await;
             }
             next = endpoint_log.next_to_send(next);
@@ -126,9 +126,11 @@ impl Reader {
         }
     }
 
-    /// Reads the records that were held. The positions are sorted.
-    async fn read_again(&mut self, mut positions: &[Position]) {
-        let endpoint_log = self.log.endpoint_log.clone();
+    /// Reads the held records that may be sent now. They do not wait for requests to fill up, because other members may
+    /// be waiting for them in turn.
+    async fn read_released(&mut self) {
+        let (endpoint_log, released) = (self.log.endpoint_log.clone(), self.log.gate.release());
+        let mut positions = released.as_slice();
         while let Some(first) = positions.first() {
             for item in endpoint_log.read(*first).await {
                 let wanted =
@@ -141,6 +143,9 @@ impl Reader {
                     (Item::Gap(gap), _) => endpoint_log.lost(gap),
                 }
             }
+        }
+        if !released.is_empty() {
+            self.tenants.values().for_each(TenantLanes::hurry);
         }
     }
 

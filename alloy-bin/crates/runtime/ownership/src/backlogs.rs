@@ -109,6 +109,7 @@ impl Ownership {
         let mut backlogs = lock(&core.backlogs);
         let now = Instant::now();
         backlogs.set_view(now, self.membership().view());
+        backlogs.set_lease(now, &peers.cluster.lease());
         change(&mut backlogs, now);
         backlogs.handle_timeout(now);
         while let Some((to, message)) = backlogs.poll_message() {

@@ -154,6 +154,47 @@ async fn a_member_reports_the_records_that_it_holds_although_they_are_not_late()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_that_waited_for_it() {
+    let world = World::new().await;
+    let ([one, two], [_sending, crashing]) = pair(&world, LONG).await;
+    one.accept(shared_lane(1), 0..5).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    // The first member cannot tell this from being cut off, and gets no report of the next records.
+    crashing.crash().await;
+    two.membership.abort();
+    two.accept(shared_lane(1), 5..10).await;
+    one.sees_staying(0).await;
+    one.accept(shared_lane(1), 10..15).await;
+    one.holds(5).await;
+
+    drop(two);
+    let directory = world.folder.path().join("two/log");
+    eventually("the log is free", async || (!open_logs::is_open(&directory)).then_some(())).await;
+    let two = member(&world, "two", Some(&one), LONG).await;
+    let _sending = send(&two.outbox);
+    two.holds(5).await;
+    world.receiver.answer(Answer::Accept);
+    world.counts(|counts| counts.samples == 15).await;
+    assert_eq!(arrived(&world.receiver, shared_lane(1)), Vec::from_iter(0..15));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_were_held_do_not_wait_for_their_request_to_fill_up() {
+    let world = World::new().await;
+    world.receiver.answer(Answer::Refuse(503));
+    let one = member(&world, "one", None, LONG).await;
+    let two = member_with_deadline(&world, "two", Some(&one), LONG, LONG).await;
+    let _sending = [send(&one.outbox), send(&two.outbox)];
+    one.sees_staying(1).await;
+    one.accept(shared_lane(1), 0..2).await;
+    bounded(one.outbox.flush(Duration::ZERO)).await;
+    two.accept(shared_lane(1), 2..3).await;
+    two.holds(1).await;
+    world.receiver.answer(Answer::Accept);
+    world.counts(|counts| counts.samples == 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_wait_for_a_dead_member_ends() {
     let world = World::new().await;
     let ([one, two], [crashing, _sending]) = pair(&world, Duration::from_secs(1)).await;
