@@ -18,7 +18,7 @@ class Difference:
     member: str = ""
     # For doubled data: who got or delivered each copy, and when.
     copies: tuple[Arrival, ...] = ()
-    # For a slot without a sample: since when the target has none. For pushed data: when the first attempt to send it began.
+    # For a slot without a sample: since when the target has none from that member. For pushed data: when the first attempt to send it began.
     since: float = math.inf
     # Whether a client had to repeat its request.
     was_repeated: bool = False
@@ -42,7 +42,9 @@ def of_target(evidence: Evidence, target: int) -> Iterator[Difference]:
     for slot in range(min(slots), slot_of(evidence.end, phase_ms)):
         due, answers = slot * INTERVAL_S + phase_ms / 1000, slots[slot]
         stored = [answer for answer in answers if answer.number in evidence.samples]
-        member, since = answers[-1].member if answers else member, math.inf if stored else min(since, due)
+        if answers and answers[-1].member != member:
+            member, since = answers[-1].member, math.inf
+        since = math.inf if stored else min(since, due)
         if slot < first:
             continue
         if not answers:
