@@ -46,13 +46,13 @@ pub(crate) fn keep_small() {
 fn fix_glibc_thresholds() {
     const M_TRIM_THRESHOLD: c_int = -1;
     const M_MMAP_THRESHOLD: c_int = -3;
-    // SAFETY: this is the signature in glibc's manual. The function takes only numbers, and refuses invalid ones. It must not
-    // run beside other threads, and `main` calls it first.
     unsafe extern "C" {
-        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+        fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
     for threshold in [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD] {
-        mallopt(threshold, 1 << 20);
+        // SAFETY: this is the signature in glibc's manual, and the function refuses invalid numbers. It must not run beside
+        // other threads, and `main` calls it before it starts any.
+        unsafe { mallopt(threshold, 1 << 20) };
     }
 }
 
