@@ -15,7 +15,7 @@ use super::text::Text;
 use super::{Fingerprint, Position, Preceding};
 
 /// The maximum time from the last write to a copy until its original is truncated.
-const COPY_MAX: Duration = Duration::from_secs(2);
+pub(super) const COPY_MAX: Duration = Duration::from_secs(2);
 
 /// The readable content of an open file.
 #[derive(Debug)]

@@ -35,11 +35,13 @@ impl Seen {
 /// Looks at a path. Anything but a regular file is an error: reading a pipe or a device would take
 /// its data away from other programs, or block forever.
 pub(super) fn look(path: &Path) -> io::Result<Seen> {
+    before_access();
     seen(&std::fs::metadata(path)?)
 }
 
 /// Looks at an open file.
 pub(super) fn look_open(file: &File) -> io::Result<Seen> {
+    before_access();
     seen(&file.metadata()?)
 }
 
@@ -56,6 +58,7 @@ fn seen(metadata: &Metadata) -> io::Result<Seen> {
 pub(super) fn open(path: &Path) -> io::Result<(File, Seen)> {
     // Opening a pipe blocks until another program writes to it, so the path is checked first.
     look(path)?;
+    before_access();
     let file = File::open(path)?;
     let seen = look_open(&file)?;
     Ok((file, seen))
@@ -63,6 +66,7 @@ pub(super) fn open(path: &Path) -> io::Result<(File, Seen)> {
 
 /// Reads the range, or less if the file ends earlier.
 pub(super) fn read_range(file: &File, range: Range<u64>) -> io::Result<Bytes> {
+    before_access();
     let length = range.end - range.start;
     let mut block = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
     let mut file = file;
@@ -79,6 +83,30 @@ pub(super) fn next_data(file: &File, at: u64) -> io::Result<Option<u64>> {
         Err(rustix::io::Errno::NXIO) => Ok(None),
         Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOTSUP) => Ok(Some(at)),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Marks a moment at which another program may change the files. Tests do that here.
+pub(super) fn before_access() {
+    #[cfg(test)]
+    hook::call();
+}
+
+/// A function that a test runs before each access of its thread.
+#[cfg(test)]
+pub(super) mod hook {
+    use std::cell::RefCell;
+
+    thread_local! {
+        static HOOK: RefCell<Box<dyn Fn()>> = RefCell::new(Box::new(|| ()));
+    }
+
+    pub(crate) fn set(hook: impl Fn() + 'static) {
+        HOOK.set(Box::new(hook));
+    }
+
+    pub(super) fn call() {
+        HOOK.with_borrow(|hook| hook());
     }
 }
 

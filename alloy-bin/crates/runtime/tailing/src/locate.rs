@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::Position;
-use super::content::Opened;
+use super::content::{Content, Opened};
+use super::disk;
 use super::packed::Format;
-use super::rotated::{self, Rotated};
+use super::rotated::{self, Listing, Rotated};
 use alloy_component::{Reason, discard};
 
 const ROTATED_UNREADABLE: Reason = Reason::lost(
@@ -56,8 +57,8 @@ pub(super) struct Search<'a> {
     pub(super) position: &'a Position,
     /// The target of the path when the file of the position was opened, if the path is a link.
     pub(super) led_to: Option<&'a Path>,
-    /// True if the file of the position is open and still has a name.
-    pub(super) has_name: bool,
+    /// The file of the position, if it is open.
+    pub(super) open: Option<&'a Content>,
 }
 
 impl Search<'_> {
@@ -96,7 +97,8 @@ impl Search<'_> {
         }
         let mut places = rotated::chain(path);
         places.extend(self.led_to.map(PathBuf::from));
-        let mut rotated = rotated::find(&places, position.identity.inode)?;
+        let listing = Listing::read(&places, position.identity.inode)?;
+        let mut rotated = listing.files()?;
         rotated.retain(|file| Some(file.inode) != inode_at_path);
 
         let (same, others): (Vec<_>, Vec<_>) =
@@ -107,9 +109,11 @@ impl Search<'_> {
         if is_edited && found.as_ref().is_some_and(|(file, _)| file.name.is_none()) {
             return Ok(Located { file: at_path, newer: VecDeque::new() });
         }
-        let is_other = self.has_name && position.offset <= READ_AGAIN_BYTES;
+        // IMPORTANT: the name is checked after the listing, because a compressor may remove it at any moment.
+        let is_other = self.open.is_some_and(Content::has_name) && position.offset <= READ_AGAIN_BYTES;
         if found.is_none() && !is_other && position.fingerprint.bytes > 0 {
             if has_its_content && position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES {
+                listing.confirm()?;
                 return Ok(Located { file: at_path, newer: VecDeque::new() });
             }
             // The file may be a copy, or a compressed copy. If several files begin like it, the
@@ -129,6 +133,12 @@ impl Search<'_> {
             ),
         };
         let mut newer = open_newer(newer, at_path.as_mut())?;
+        listing.confirm()?;
+        if let Some(opened) = &mut at_path
+            && has_changed(opened, &newer)?
+        {
+            return Err(RENAMED.into());
+        }
         // If the queue is full, more rotated files follow, which come before the file at the path.
         newer.extend(at_path.filter(|_| newer.len() < LINE_MAX));
         if file.is_none() && newer.is_empty() {
@@ -154,10 +164,13 @@ impl Search<'_> {
         // The file of another program may have the same name and the same short first line.
         let is_known = !is_other && self.position.fingerprint.bytes >= FINGERPRINT_ALONE_BYTES;
         for folder in rotated::folders_below(places) {
-            let files = rotated::find(&[folder.join(name)], inode)?;
+            let place = [folder.join(name)];
+            let listing = Listing::read(&place, inode)?;
+            let files = listing.files()?;
             let mut candidates = rotated::newest_first(files.clone());
             candidates.retain(|file| is_known || file.inode == inode);
             let found = first_that_holds(self.position, candidates)?;
+            listing.confirm()?;
             if found.is_some() {
                 rotated.extend(files);
                 return Ok(found);
@@ -186,18 +199,19 @@ fn first_that_holds(position: &Position, files: Vec<Rotated>) -> io::Result<Opti
     Ok(None)
 }
 
-/// Opens the newer files, at most as many as may wait.
+/// Opens the newer files, at most as many as may wait. None of them is a copy of the lines at the path, because both
+/// would be read.
 fn open_newer(files: Vec<Rotated>, mut at_path: Option<&mut Opened>) -> io::Result<VecDeque<Opened>> {
     let mut newer = VecDeque::new();
-    for file in files {
+    // An empty file may be a copy that has just begun. If the program still fills it, a later search finds it.
+    for file in files.into_iter().filter(|file| !file.is_empty) {
         if newer.len() == LINE_MAX {
             break;
         }
         let Some(mut opened) = open(&file)? else { continue };
-        if let Some(path) = at_path.as_deref_mut()
-            && opened.may_become_copy_of(path)?
+        if let Some(original) = at_path.as_deref_mut()
+            && opened.may_become_copy_of(original)?
         {
-            // Otherwise both the copy and its original would be read.
             return Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 "it may be copied and truncated just now",
@@ -206,6 +220,18 @@ fn open_newer(files: Vec<Rotated>, mut at_path: Option<&mut Opened>) -> io::Resu
         newer.push_back(opened);
     }
     Ok(newer)
+}
+
+/// Returns true if the file at the path has changed during a search, so that its lines may not be the last ones.
+fn has_changed(at_path: &mut Opened, newer: &VecDeque<Opened>) -> io::Result<bool> {
+    let head = at_path.content.read_head()?;
+    if newer.is_empty() {
+        // After a truncation, the file that was found may be its copy.
+        return Ok(!head.starts_with(&at_path.head));
+    }
+    // A newer file may be a copy of bytes that were not compared, or may have followed it at the path.
+    let is_at_path = disk::look(&at_path.path).is_ok_and(|seen| seen.identity == at_path.seen.identity);
+    Ok(head != at_path.head || !is_at_path)
 }
 
 /// Opens a rotated file, or returns `None` if there is no permission to read it.

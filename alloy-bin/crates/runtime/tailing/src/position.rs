@@ -38,10 +38,13 @@ pub struct Intent {
 /// The first byte of an encoded position.
 const VERSION: u8 = 1;
 
+/// The number of bytes from which the beginning of a log differs from that of the next one: they include a time.
+const DISTINCT_BYTES: u32 = 64;
+
 impl Position {
-    /// Returns true if nothing is known about the file.
-    pub(super) fn is_blank(&self) -> bool {
-        self.offset == 0 && self.fingerprint.bytes == 0
+    /// Returns true if nothing of the file was offered, and its known bytes may be the beginning of any other file.
+    pub(super) fn is_ambiguous(&self) -> bool {
+        self.offset == 0 && self.intent.is_none() && self.fingerprint.bytes < DISTINCT_BYTES
     }
 
     /// The length of an encoded position: version, device or hash of the preceding bytes, inode,

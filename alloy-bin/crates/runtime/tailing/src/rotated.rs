@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use super::disk;
 use super::locate::RENAMED;
 use super::packed::Format;
 use super::rotated_name::{RotatedName, oldest_first};
@@ -25,6 +26,7 @@ pub(super) struct Rotated {
     pub(super) inode: u64,
     /// The time of the last write.
     pub(super) written: SystemTime,
+    pub(super) is_empty: bool,
     /// The compression of the file.
     pub(super) format: Option<Format>,
     /// The parsed name, or `None` if the file was recognized only by its inode.
@@ -56,68 +58,92 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Finds the rotated files in the folders of these paths: files whose names show that they were
-/// rotated from one of the paths, and the file with that inode, whatever its name is. While a file
-/// is being compressed it exists twice; then the uncompressed one is returned.
-///
-/// # Errors
-/// Fails if the system reports an error, or with [`RENAMED`]. A folder that does not exist or may
-/// not be read counts as empty.
-pub(super) fn find(paths: &[PathBuf], inode: u64) -> io::Result<Vec<Rotated>> {
-    let names = list(paths, inode)?;
-    let mut found = Vec::new();
-    for (path, name) in &names {
-        let format = path.to_str().and_then(|path| Format::strip(path).1);
-        match std::fs::metadata(path) {
-            Ok(file) if file.is_file() => found.push(Rotated {
-                path: path.clone(),
-                inode: file.ino(),
-                written: file.modified()?,
-                format,
-                name: name.clone(),
-            }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(RENAMED.into()),
-            // The entry is not a file, or there is no permission to read it. The other files are
-            // not affected.
-            _ => {}
-        }
-    }
-    let bare = |file: &Rotated| file.path.to_str().map(|path| Format::strip(path).0.to_owned());
-    found.sort_by_cached_key(|file| (bare(file), file.format.is_some()));
-    found.dedup_by(|later, first| bare(later).is_some_and(|name| bare(first) == Some(name)));
-    // Two of the paths may be in the same folder.
-    let mut inodes = BTreeSet::new();
-    found.retain(|file| inodes.insert(file.inode));
-    // A file that was renamed while a folder was listed may be missing in the list.
-    if list(paths, inode)? == names { Ok(found) } else { Err(RENAMED.into()) }
+/// The entries of the folders of some paths: those whose names show that they were rotated from one of the paths, and
+/// the one with a certain inode, whatever its name is.
+pub(super) struct Listing<'a> {
+    paths: &'a [PathBuf],
+    inode: u64,
+    entries: Vec<Entry>,
 }
 
-/// Returns the paths of the files for [`find`], with their parsed names.
-fn list(paths: &[PathBuf], inode: u64) -> io::Result<Vec<(PathBuf, Option<RotatedName>)>> {
-    let mut found = Vec::new();
-    for path in paths {
-        let entries = match std::fs::read_dir(folder_of(path)) {
-            Ok(entries) => entries,
-            Err(error) => match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied | io::ErrorKind::NotADirectory => {
-                    continue;
+#[derive(PartialEq)]
+struct Entry {
+    path: PathBuf,
+    inode: u64,
+    name: Option<RotatedName>,
+}
+
+impl<'a> Listing<'a> {
+    /// Lists the folders. A folder that does not exist or may not be read counts as empty.
+    pub(super) fn read(paths: &'a [PathBuf], inode: u64) -> io::Result<Self> {
+        let mut entries = Vec::new();
+        for path in paths {
+            disk::before_access();
+            let folder = match std::fs::read_dir(folder_of(path)) {
+                Ok(folder) => folder,
+                Err(error) => match error.kind() {
+                    io::ErrorKind::NotFound
+                    | io::ErrorKind::PermissionDenied
+                    | io::ErrorKind::NotADirectory => {
+                        continue;
+                    }
+                    _ => return Err(error),
+                },
+            };
+            let own = path.file_name().and_then(OsStr::to_str);
+            for entry in folder {
+                let entry = entry?;
+                let other = entry.file_name();
+                let name = own.zip(other.to_str()).and_then(|(own, other)| RotatedName::parse(own, other));
+                if name.is_some() || entry.ino() == inode {
+                    entries.push(Entry { path: entry.path(), inode: entry.ino(), name });
                 }
-                _ => return Err(error),
-            },
-        };
-        let name = path.file_name().and_then(OsStr::to_str);
-        for entry in entries {
-            let entry = entry?;
-            let other = entry.file_name();
-            let rotated = name.zip(other.to_str()).and_then(|(name, other)| RotatedName::parse(name, other));
-            if rotated.is_some() || entry.ino() == inode {
-                found.push((entry.path(), rotated));
             }
         }
+        entries.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        entries.dedup_by(|one, other| one.path == other.path);
+        Ok(Listing { paths, inode, entries })
     }
-    found.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    found.dedup_by(|(one, _), (other, _)| one == other);
-    Ok(found)
+
+    /// Returns the files. While a file is being compressed it exists twice; then the uncompressed one is returned.
+    ///
+    /// # Errors
+    /// Fails if the system reports an error, or with [`RENAMED`].
+    pub(super) fn files(&self) -> io::Result<Vec<Rotated>> {
+        let mut found = Vec::new();
+        for Entry { path, name, .. } in &self.entries {
+            let format = path.to_str().and_then(|path| Format::strip(path).1);
+            disk::before_access();
+            match std::fs::metadata(path) {
+                Ok(file) if file.is_file() => found.push(Rotated {
+                    path: path.clone(),
+                    inode: file.ino(),
+                    written: file.modified()?,
+                    is_empty: file.len() == 0,
+                    format,
+                    name: name.clone(),
+                }),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(RENAMED.into()),
+                // The entry is not a file, or there is no permission to read it. The other files are
+                // not affected.
+                _ => {}
+            }
+        }
+        let bare = |file: &Rotated| file.path.to_str().map(|path| Format::strip(path).0.to_owned());
+        found.sort_by_cached_key(|file| (bare(file), file.format.is_some()));
+        found.dedup_by(|later, first| bare(later).is_some_and(|name| bare(first) == Some(name)));
+        // Two of the paths may be in the same folder.
+        let mut inodes = BTreeSet::new();
+        found.retain(|file| inodes.insert(file.inode));
+        Ok(found)
+    }
+
+    /// Fails with [`RENAMED`] if the folders have changed. A file that was renamed while a folder was listed may be
+    /// missing, and a name that was opened since may have led to another file.
+    pub(super) fn confirm(&self) -> io::Result<()> {
+        let is_same = Listing::read(self.paths, self.inode)?.entries == self.entries;
+        if is_same { Ok(()) } else { Err(RENAMED.into()) }
+    }
 }
 
 /// Returns the files that were rotated after this one, oldest first.
@@ -146,9 +172,11 @@ pub(super) fn written_after(time: SystemTime, mut all: Vec<Rotated>) -> Vec<Rota
 /// Sorts the files, oldest first. All of them have a name.
 fn sorted(files: Vec<Rotated>) -> Vec<Rotated> {
     // Compressing a file may change the time of its last write. So if there are several
-    // uncompressed files, only their times determine the order.
-    let plain = files.iter().filter(|file| file.format.is_none()).count();
-    let time = |file: &Rotated| Some(file.written).filter(|_| plain < 2 || file.format.is_none());
+    // uncompressed files, only their times determine the order. An empty file has the time of its
+    // creation, after which the program may still have written to the file before it.
+    let is_plain = |file: &Rotated| file.format.is_none() && !file.is_empty;
+    let plain = files.iter().filter(|file| is_plain(file)).count();
+    let time = |file: &Rotated| Some(file.written).filter(|_| is_plain(file) || plain < 2 && !file.is_empty);
     let names: Vec<_> = files.iter().filter_map(|file| Some((file.name.as_ref()?, time(file)))).collect();
     let order = oldest_first(&names);
     let mut files: Vec<_> = files.into_iter().map(Some).collect();

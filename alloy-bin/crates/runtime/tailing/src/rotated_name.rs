@@ -40,6 +40,7 @@ pub(super) struct RotatedName {
     is_short: bool,
     /// The numbers in the name. A date that consists only of digits counts as three numbers.
     numbers: Vec<u64>,
+    is_compressed: bool,
 }
 
 /// The place of the numbers in the name.
@@ -56,7 +57,11 @@ enum Place {
 impl RotatedName {
     /// Parses `other`. Returns `None` unless it was made from `name`, and perhaps compressed.
     pub(super) fn parse(name: &str, other: &str) -> Option<Self> {
-        let other = Format::strip(other).0;
+        let (other, format) = Format::strip(other);
+        Self::parse_bare(name, other).map(|name| RotatedName { is_compressed: format.is_some(), ..name })
+    }
+
+    fn parse_bare(name: &str, other: &str) -> Option<Self> {
         if name == "current" {
             return tai64n(other);
         }
@@ -83,7 +88,15 @@ impl RotatedName {
         let ends_with_digit = before.ends_with(|last: char| last.is_ascii_digit());
         // `app2.log` belongs to another program, `app20260101.log` does not.
         let is_joined = separator.is_none() && (!is_date || ends_with_digit);
-        (!is_joined).then_some(RotatedName { place, separator, is_date, is_short: text.len() == 2, numbers })
+        let is_short = text.len() == 2;
+        (!is_joined).then_some(RotatedName {
+            place,
+            separator,
+            is_date,
+            is_short,
+            numbers,
+            is_compressed: false,
+        })
     }
 
     /// Returns true if both names have the same form, so that their numbers can be compared.
@@ -166,7 +179,14 @@ fn tai64n(name: &str) -> Option<RotatedName> {
     let digits = name.strip_prefix('@')?;
     let number = |range| u64::from_str_radix(digits.get(range)?, 16).ok();
     let numbers = vec![number(0..16)?, number(16..24)?];
-    Some(RotatedName { place: Place::End, separator: Some('@'), is_date: true, is_short: false, numbers })
+    Some(RotatedName {
+        place: Place::End,
+        separator: Some('@'),
+        is_date: true,
+        is_short: false,
+        numbers,
+        is_compressed: false,
+    })
 }
 
 /// The interpretation of the numbers in names of the same form.
@@ -248,8 +268,12 @@ pub(super) fn oldest_first(names: &[(&RotatedName, Option<SystemTime>)]) -> Vec<
         order
     };
     let contradictions = |order: &Vec<usize>| {
-        let times: Vec<SystemTime> = order.iter().filter_map(|index| names[*index].1).collect();
-        times.windows(2).filter(|pair| pair[0] > pair[1]).count()
+        let timed: Vec<_> =
+            order.iter().map(|index| names[*index]).filter(|(_, time)| time.is_some()).collect();
+        // With `delaycompress`, a file is compressed after the last write to the next one.
+        let is_delayed =
+            |older: &RotatedName, newer: &RotatedName| older.is_compressed && !newer.is_compressed;
+        timed.windows(2).filter(|pair| pair[0].1 > pair[1].1 && !is_delayed(pair[0].0, pair[1].0)).count()
     };
     readings(names).into_iter().map(order).min_by_key(contradictions).unwrap_or_default()
 }

@@ -151,6 +151,19 @@ struct Open {
     compared: Option<Seen>,
 }
 
+impl Open {
+    /// Returns the position from which a search finds all lines that are not delivered.
+    fn position(&self) -> Position {
+        self.previous_end().unwrap_or(self.follower.position())
+    }
+
+    /// Returns the position in the file before this one, as long as this one cannot be distinguished from others.
+    fn previous_end(&self) -> Option<Position> {
+        let Begin::At(last) = self.previous else { return None };
+        (self.follower.position().is_ambiguous() && !last.is_ambiguous()).then_some(last)
+    }
+}
+
 impl Tail {
     /// Creates a tail for the path of the claims. It does not open a file yet.
     pub(super) fn new(
@@ -196,15 +209,9 @@ impl Tail {
     }
 
     /// Returns the position up to which the file is delivered, or `None` if no file was opened yet.
-    ///
-    /// An empty file cannot be distinguished from other files. So until it has its first bytes,
-    /// this is the position in the file before it, which the next process has to find.
     pub fn position(&self) -> Option<Position> {
         match &self.state {
-            State::Open(open) => match open.previous {
-                Begin::At(last) if open.follower.position().is_blank() => Some(last),
-                _ => Some(open.follower.position()),
-            },
+            State::Open(open) => Some(open.position()),
             State::Closed(Begin::At(position)) => Some(*position),
             State::Closed(_) => None,
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Begin, Open, State, Tail};
 use crate::content::Opened;
 use crate::disk;
-use crate::follower::Follower;
+use crate::follower::{Follower, Growth};
 use crate::ledger::Claim;
 use crate::locate::Search;
 use crate::{Fingerprint, Position, rotated};
@@ -58,7 +58,9 @@ impl Tail {
         }
         let position = open.follower.position();
         let Ok(seen) = disk::look(&self.claims.path) else { return Ok(false) };
-        if seen.identity == position.identity || seen.size > 0 || self.pending.empty == Some(seen) {
+        // A search could take an older file for an open one that is empty or very short.
+        let is_search_useless = self.pending.empty == Some(seen) || open.previous_end().is_some();
+        if seen.identity == position.identity || seen.size > 0 || is_search_useless {
             return Ok(seen.identity != position.identity && seen.size > 0);
         }
         // The program may still write to the old file, or there may have been another file between
@@ -74,12 +76,11 @@ impl Tail {
 
     /// Finishes the open file, which was read to its end and has been replaced at its path.
     pub(super) fn finish_file(&mut self) -> io::Result<()> {
-        let Some(open) = self.state.open_mut() else { return Ok(()) };
-        let position = open.follower.position();
+        let Some(open) = self.state.open() else { return Ok(()) };
+        let position = open.position();
         self.metrics.rotations.fetch_add(1, Relaxed);
         tracing::debug!(path = %self.claims.path.display(), inode = position.identity.inode, "file was rotated");
-        open.previous = Begin::At(position);
-        self.claims.leave(position);
+        self.claims.leave(open.follower.position());
         let newer = if self.pending.waiting.is_empty() {
             // There may have been several rotations since the file was opened.
             self.search(&position).locate()?.newer
@@ -93,15 +94,13 @@ impl Tail {
 
     /// Returns a search for the file of that position.
     pub(super) fn search<'a>(&'a self, position: &'a Position) -> Search<'a> {
-        let has_name = |open: &Open| {
-            open.follower.position().identity.inode == position.identity.inode && open.content.has_name()
-        };
+        let open = self.state.open().filter(|open| open.follower.position() == *position);
         Search {
             path: &self.claims.path,
             format: self.reading.format,
             position,
             led_to: self.led_to.as_deref(),
-            has_name: self.state.open().is_some_and(has_name),
+            open: open.map(|open| &open.content),
         }
     }
 
@@ -118,7 +117,7 @@ impl Tail {
         }
     }
 
-    /// Opens a file for reading. Returns `None` if another tail reads it.
+    /// Opens a file for reading. Returns `None` if another tail reads it, or if it no longer has the position.
     fn start(&mut self, opened: Opened, begin: Begin) -> io::Result<Option<Box<Open>>> {
         let Opened { path, mut content, seen, head } = opened;
         if *path == *self.claims.path {
@@ -168,7 +167,13 @@ impl Tail {
         // been truncated since.
         follower.handle_head(&head);
         if follower.has_preceding() {
-            follower.handle_preceding(&content.read_before(follower.position().offset)?);
+            let growth = follower.handle_preceding(&content.read_before(position.offset)?);
+            if growth == Growth::Truncated && position.offset == own.offset {
+                // The file was truncated since the search. The next search finds its copy.
+                self.claims.leave(own);
+                self.pending.waiting.clear();
+                return Ok(None);
+            }
         }
         Ok(Some(Box::new(Open {
             previous,

@@ -104,37 +104,22 @@ impl Tail {
     /// Compares the open file with the part that was read. Returns `None` if the file was
     /// truncated; the tail then has to search for the next file.
     pub(super) fn compare(&mut self) -> io::Result<Option<Seen>> {
-        let Some(open) = self.state.open() else { return Ok(None) };
-        let before = open.follower.position();
+        let Some(open) = self.state.open_mut() else { return Ok(None) };
+        let (before, position) = (open.follower.position(), open.position());
         let seen = open.content.look()?;
         self.file_metrics.file_bytes.store(seen.size, Relaxed);
         let is_changed = open.compared.is_some_and(|compared| compared != seen);
-        if is_changed
-            && before.is_blank()
-            && let Begin::At(last) = open.previous
-        {
-            // The file was empty. It may have been written, copied and truncated since then, even
-            // several times.
-            let located = self.search(&last).locate()?;
-            let newer = located.newer;
-            // If the file before it is gone, or if this file is the first one, the next file may
-            // still be the same one.
-            let is_known = located.file.is_some() && last.identity.inode != seen.identity.inode;
-            if is_known && newer.front().is_some_and(|first| first.seen.identity != seen.identity) {
-                self.claims.leave(before);
-                self.state = State::Closed(Begin::At(last));
-                self.pending.waiting.clear();
-                self.wait_for(newer, last.last_ns);
-                return Ok(None);
-            }
-        }
-        let Some(open) = self.state.open_mut() else { return Ok(None) };
         if is_changed {
             open.content.handle_change()?;
         }
         if is_changed || open.head.is_empty() {
             open.head = open.content.read_head()?;
         }
+        // IMPORTANT: the search follows the read of the head, so that it finds every copy of earlier bytes.
+        if is_changed && self.return_to_skipped_files()? {
+            return Ok(None);
+        }
+        let Some(open) = self.state.open_mut() else { return Ok(None) };
         let mut growth = Growth::Continues;
         if open.compared != Some(seen) {
             growth = open.follower.handle_head(&open.head);
@@ -158,8 +143,25 @@ impl Tail {
         // made.
         self.claims.leave(before);
         self.pending.waiting.clear();
-        self.state = State::Closed(Begin::At(before));
+        self.state = State::Closed(Begin::At(position));
         Ok(None)
+    }
+
+    /// Leaves the open file if others have appeared between it and the file before it. A file that was empty or very
+    /// short may have been written, copied and truncated since the last look, even several times.
+    fn return_to_skipped_files(&mut self) -> io::Result<bool> {
+        let Some(open) = self.state.open() else { return Ok(false) };
+        let Some(last) = open.previous_end() else { return Ok(false) };
+        let (own, located) = (open.follower.position(), self.search(&last).locate()?);
+        let is_next = located.newer.front().is_none_or(|next| next.seen.identity == own.identity);
+        // If the file before it is gone, the next file may still be the same one.
+        if is_next || located.file.is_none() {
+            return Ok(false);
+        }
+        self.claims.leave(own);
+        self.state = State::Closed(Begin::At(last));
+        self.pending.waiting.clear();
+        Ok(true)
     }
 
     /// Returns the last lines before the current batch, or `None` if none were delivered or the

@@ -14,6 +14,7 @@ use alloy_formats::telemetry::Labels;
 
 mod copies;
 mod holes;
+mod interleavings;
 mod links;
 mod resting;
 mod takeover;
@@ -23,6 +24,7 @@ struct World {
     folder: TempDir,
     tail: Option<Tail>,
     now: Instant,
+    limits: Limits,
     ledger: Arc<Ledger>,
     metrics: Arc<Metrics>,
 }
@@ -34,6 +36,7 @@ impl World {
             folder,
             tail: None,
             now: Instant::now(),
+            limits: Limits::new(64, 64),
             ledger: Arc::default(),
             metrics: Arc::default(),
         };
@@ -53,7 +56,7 @@ impl World {
     }
 
     fn another(&self, name: &str, begin: Begin) -> Tail {
-        let reading = Reading { limits: Limits::new(64, 64), ..Reading::default() };
+        let reading = Reading { limits: self.limits, ..Reading::default() };
         let (path, metrics) = (Arc::from(self.path(name)), self.metrics.clone());
         let claims = Claims::new(self.ledger.clone(), &Labels::new([("filename", name)]), &path);
         Tail::new(begin, reading, self.now, claims, metrics)

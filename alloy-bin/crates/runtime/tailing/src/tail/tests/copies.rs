@@ -80,6 +80,37 @@ fn a_copy_is_not_read_besides_its_original() {
 }
 
 #[test]
+fn a_copy_that_is_still_empty_is_not_read_besides_its_original() {
+    let mut world = World::with("1\n");
+    assert_eq!(world.lines(), ["1"]);
+    world.restart(|world| {
+        world.append("app.log", "2\n");
+        world.rename("app.log", "app.log.2");
+        world.append("app.log", "3\n");
+        world.append("app.log.1", "");
+    });
+    let now = world.now;
+    world.tail().open(now).unwrap();
+    world.append("app.log.1", "3\n");
+    fs::write(world.path("app.log"), "4\n").unwrap();
+    assert_eq!(world.lines(), ["2", "3", "4"]);
+}
+
+#[test]
+fn a_file_that_is_compressed_one_rotation_later_is_still_the_older_one() {
+    let mut world = World::with("1\n");
+    assert_eq!(world.lines(), ["1"]);
+    world.restart(|world| {
+        world.append("app.log", "2\n");
+        world.append("app.log.1", "3\n");
+        world.date("app.log.1", 60);
+        world.compress("app.log", "app.log.2.gz");
+        world.append("app.log", "4\n");
+    });
+    assert_eq!(world.lines(), ["2", "3", "4"]);
+}
+
+#[test]
 fn files_that_begin_alike_are_all_read() {
     let mut world = World::with("banner\n1\n");
     assert_eq!(world.lines(), ["banner", "1"]);
