@@ -7,7 +7,7 @@ use std::path::Path;
 use alloy_bin::telemetry::STALE_NAN;
 use alloy_bin::testing::process::{Flags, Process, Start, free_addresses};
 use alloy_bin::testing::wait::until_async;
-use alloy_bin::testing::{Receiver, Recorded};
+use alloy_bin::testing::{Counts, Receiver, Recorded};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -212,6 +212,9 @@ async fn files_are_balanced_by_their_bytes_and_no_line_is_lost() {
     })
     .await;
     assert!(reasons(&agents[0]).contains("has taken it to balance the load"), "{}", reasons(&agents[0]));
-    until_async("all lines have arrived", &agents, || receiver.counts().lines >= written).await;
-    assert_eq!(receiver.counts().doubled_lines, 0);
+    let distinct = |counts: Counts| counts.lines - counts.doubled_lines;
+    until_async("all lines have arrived", &agents, || distinct(receiver.counts()) >= written).await;
+    // An owner that cannot deliver within 2 s leaves its last batches to the next one, which keeps their timestamps.
+    let counts = receiver.counts();
+    assert_eq!(counts.doubled_lines, counts.repeated_lines, "Loki would store lines twice");
 }

@@ -60,6 +60,11 @@ impl FileOrder {
         }
     }
 
+    /// Waits until the clearance knows of the records that were acknowledged so far.
+    pub(super) fn wait_for_reports(&self) {
+        drop(self.lock());
+    }
+
     /// Reports the acknowledged records at the beginning of a file. Returns the period and the number of the next batch.
     fn report(&self, files: &mut Files, key: u64) -> Option<(u64, u64)> {
         let records = files.get_mut(&key)?;

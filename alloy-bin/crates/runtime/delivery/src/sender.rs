@@ -125,6 +125,10 @@ impl Sender {
         self.hurry.notify_one();
         let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
         self.flushes.send_modify(|flushes| *flushes -= 1);
+        if let Some(files) = &self.delivery.files {
+            // A handover follows. The next owner repeats each batch that is not reported as delivered.
+            files.wait_for_reports();
+        }
         delivered.is_ok()
     }
 

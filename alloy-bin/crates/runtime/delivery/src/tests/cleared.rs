@@ -11,6 +11,9 @@ use alloy_formats::telemetry::Origin;
 #[derive(Debug, Default)]
 struct MovingFiles {
     cleared: Mutex<Vec<u64>>,
+    delivered: Mutex<Vec<u64>>,
+    /// The time that the report of a delivery takes, as if the thread had lost its processor.
+    delay: Duration,
 }
 
 #[async_trait]
@@ -32,7 +35,29 @@ impl Clearance for MovingFiles {
         self.try_clear(origin).unwrap()
     }
 
-    fn delivered(&self, _: &Origin) {}
+    fn delivered(&self, origin: &Origin) {
+        std::thread::sleep(self.delay);
+        self.delivered.lock().unwrap().push(origin.key);
+    }
+}
+
+fn of_file(key: u64) -> Piece {
+    let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
+    let origin = Some(Origin { component, key, tenure: 1, sequence: 0, base_ns: 1, batch });
+    Piece { origin, ..record("test", 7, key as i64) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flush_ends_only_when_the_deliveries_are_reported() {
+    let mut world = World::new().await;
+    let files = Arc::new(MovingFiles { delay: Duration::from_millis(100), ..MovingFiles::default() });
+    world.options.clearance = Some(files.clone());
+    let outbox = world.open().await;
+    outbox.accept(&[of_file(2)]).await.unwrap();
+    let sending = send(&outbox);
+    bounded(outbox.flush(PATIENCE)).await;
+    assert_eq!(*files.delivered.lock().unwrap(), [2]);
+    sending.stop().await;
 }
 
 #[tokio::test]
@@ -42,9 +67,7 @@ async fn a_repeated_request_leaves_out_the_files_that_have_moved_since_its_first
     world.receiver.answer_next([Answer::RefuseFor(429, 0)]);
     let outbox = world.open().await;
     for key in 0..10 {
-        let (component, batch) = ("files".into(), Bytes::from_static(b"batch"));
-        let origin = Some(Origin { component, key, tenure: 1, sequence: 0, base_ns: 1, batch });
-        outbox.accept(&[Piece { origin, ..record("test", 7, key as i64) }]).await.unwrap();
+        outbox.accept(&[of_file(key)]).await.unwrap();
     }
     let sending = send(&outbox);
     world.counts(|counts| counts.samples >= 5).await;
