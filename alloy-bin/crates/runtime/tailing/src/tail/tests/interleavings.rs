@@ -59,8 +59,10 @@ struct Script {
     lines: Vec<String>,
     /// The content of `app.log`.
     content: Vec<u8>,
-    /// The content of each rotated file, or `None` if it is compressed. The first one is `app.log.1`.
+    /// The content of each rotated file, or `None` if it is compressed. The newest one is first.
     rotated: VecDeque<Option<Vec<u8>>>,
+    /// True if rotated files keep a name with a date, instead of counting up from `app.log.1`.
+    has_dates: bool,
 }
 
 impl Script {
@@ -68,8 +70,8 @@ impl Script {
         let compress = match action {
             Action::Line { padding, first } => return self.add_line(padding, first),
             Action::Rename { late_line, compress } => {
-                self.shift();
-                self.calls.push_back(Call::Rename("app.log".into(), "app.log.1".into()));
+                let name = self.shift();
+                self.calls.push_back(Call::Rename("app.log".into(), name));
                 self.calls.push_back(Call::Append("app.log".into(), Vec::new()));
                 if late_line {
                     self.add_line(0, 0);
@@ -78,21 +80,22 @@ impl Script {
                 compress
             }
             Action::CopyAndTruncate { compress } => {
-                self.shift();
-                self.add_file("app.log.1", &self.content.clone());
+                let name = self.shift();
+                self.add_file(&name, &self.content.clone());
                 self.calls.push_back(Call::Truncate);
                 compress
             }
         };
-        self.rotated.push_front(Some(std::mem::take(&mut self.content)));
-        let number = match compress {
+        self.rotated[0] = Some(std::mem::take(&mut self.content));
+        let index = match compress {
             Compress::None => return,
-            Compress::Newest => 1,
-            Compress::SecondNewest => 2,
+            Compress::Newest => 0,
+            Compress::SecondNewest => 1,
         };
-        if let Some(content) = self.rotated.get_mut(number - 1).and_then(Option::take) {
-            self.add_file(&format!("app.log.{number}.zst"), &zstd::encode_all(&content[..], 1).unwrap());
-            self.calls.push_back(Call::Remove(format!("app.log.{number}")));
+        if let Some(content) = self.rotated.get_mut(index).and_then(Option::take) {
+            let name = self.name(index);
+            self.add_file(&format!("{name}.zst"), &zstd::encode_all(&content[..], 1).unwrap());
+            self.calls.push_back(Call::Remove(name));
         }
     }
 
@@ -112,10 +115,20 @@ impl Script {
         self.calls.extend([&[], head, tail].map(|part| Call::Append(name.into(), part.to_vec())));
     }
 
-    fn shift(&mut self) {
-        for (index, content) in self.rotated.iter().enumerate().rev() {
-            let name = |number| format!("app.log.{number}{}", if content.is_some() { "" } else { ".zst" });
-            self.calls.push_back(Call::Rename(name(index + 1), name(index + 2)));
+    /// Makes room for one more rotated file, and returns its name.
+    fn shift(&mut self) -> String {
+        self.rotated.push_front(None);
+        for index in (1..self.rotated.len()).rev().filter(|_| !self.has_dates) {
+            let suffix = if self.rotated[index].is_some() { "" } else { ".zst" };
+            self.calls.push_back(Call::Rename(self.name(index - 1) + suffix, self.name(index) + suffix));
+        }
+        self.name(0)
+    }
+
+    fn name(&self, index: usize) -> String {
+        match self.has_dates {
+            true => format!("app.log.20260101-1200{:02}", self.rotated.len() - index),
+            false => format!("app.log.{}", index + 1),
         }
     }
 }
@@ -226,6 +239,7 @@ proptest! {
         actions in prop::collection::vec(action(), 0..30),
         pace in prop::collection::vec(prop_oneof![12 => Just(0), 2 => Just(1), 1 => 0..16usize], 1..60),
         fates in prop::collection::vec(fate(), 1..8),
+        has_dates: bool,
         joins_lines: bool,
     ) {
         let began = std::time::Instant::now();
@@ -233,7 +247,7 @@ proptest! {
         world.limits = Limits::new(1024, 1024);
         world.follow(Begin::Beginning);
         prop_assert_eq!(world.lines_now(), ["first"]);
-        let mut script = Script { content: b"first\n".to_vec(), ..Script::default() };
+        let mut script = Script { content: b"first\n".to_vec(), has_dates, ..Script::default() };
         actions.into_iter().for_each(|action| script.add(action));
         // The tail searches the folder only when the file at the path changes.
         script.add_line(0, 0);
