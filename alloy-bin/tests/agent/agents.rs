@@ -125,6 +125,12 @@ fn the_cluster_command_says_who_is_there_who_owns_what_and_why() {
         out
     };
 
+    // The member that was active first has taken all targets, and may still be handing some over.
+    until("the handover has ended", &agents, || {
+        let owners = succeeds(&["owners", "--owner=one"]);
+        let rows: Vec<&str> = owners.lines().skip(1).collect();
+        !rows.is_empty() && rows.iter().all(|row| row.ends_with(" idle"))
+    });
     let status = succeeds(&["status"]);
     assert!(status.contains("as two sees it: view "), "{status}");
     assert_eq!(status.lines().filter(|line| line.contains(" active ")).count(), 2, "{status}");
