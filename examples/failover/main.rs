@@ -100,7 +100,7 @@ impl Run {
         self.step("anna is restarted (SIGTERM)", &NAMES)?;
 
         self.world.receiver.answer(Answer::Refuse(503));
-        self.step("the receiver is down, so the agents' logs grow", &NAMES)?;
+        self.step("the receiver is down, so the agents' WALs grow", &NAMES)?;
         self.stop("carl")?;
         self.cluster.remove_storage("carl")?;
         self.step("carl leaves for good, and its folder is removed", &["anna", "bert"])?;
