@@ -2,7 +2,7 @@
 //! are commands, links lead somewhere, quoted messages are said.
 //!
 //! What no test can run says so in front of its block: `<!-- test: not run, REASON -->`. With `<!-- test: run -->` it is run in
-//! an empty folder. Pages that `.ci/walkthrough.py` names are run there from their first command to the last.
+//! an empty folder. Pages that `alloy-bin/tests/system/walkthrough.py` names are run there from their first command to the last.
 
 #[path = "docs/arguments.rs"]
 mod arguments;
@@ -204,7 +204,7 @@ fn other_examples_on_a_page_are_what_they_say() {
 
 /// The commands of these pages are run one after the other.
 fn is_walked_through(page: &Page) -> bool {
-    let runner = std::fs::read_to_string(root().join(".ci/walkthrough.py")).expect("readable");
+    let runner = std::fs::read_to_string(root().join("alloy-bin/tests/system/walkthrough.py")).expect("readable");
     runner.contains(&format!("\"{}\"", page.path))
 }
 

@@ -1,4 +1,4 @@
-//! Processes share feeds, keep their entries in a log, and print them. `.ci/libraries.py` has the drills.
+//! Processes share feeds, keep their entries in a log, and print them. `alloy-bin/tests/system/libraries.py` has the drills.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::UNIX_EPOCH};
 
 use alloy_cluster::*;

@@ -90,7 +90,7 @@ pub(super) fn command(line: &str) -> Option<Result<(), String>> {
             }),
         }),
         "curl" => Some(asked_for(words.last().map_or("", String::as_str))),
-        program if program.starts_with(".ci/") || program.starts_with("fuzz/") => {
+        program if [".ci/", "alloy-bin/", "fuzz/"].iter().any(|folder| program.starts_with(folder)) => {
             Some(if root().join(program).exists() { Ok(()) } else { Err("there is no such file".to_owned()) })
         }
         _ => None,

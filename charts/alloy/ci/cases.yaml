@@ -1,4 +1,4 @@
-# Values as people write them for Grafana's chart, and what .ci/chart_cases.py expects of each rendering. `content` stands for
+# Values as people write them for Grafana's chart, and what alloy-bin/tests/system/chart_cases.py expects of each rendering. `content` stands for
 # alloy.configMap.content. A case without `warns` must have no warning.
 - name: a claim above storagePath holds the log
   values:

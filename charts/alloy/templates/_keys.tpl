@@ -1,6 +1,6 @@
 {{/* Keys that have no effect. Grafana's chart ignores them too, so each is a warning that names the right key. */}}
 
-{{- /* The keys of each section. .ci/chart.py compares them with values.schema.json. */}}
+{{- /* The keys of each section. alloy-bin/tests/system/chart.py compares them with values.schema.json. */}}
 {{- define "alloy.knownKeys" -}}
 "": >-
   agent alloy configReloader controller crds enabled extraObjects fullnameOverride global image ingress nameOverride namespaceOverride

@@ -1,4 +1,4 @@
-//! Tests of statements and conditions on whole messages. `.ci/collector.py` compares many more with a real
+//! Tests of statements and conditions on whole messages. `alloy-bin/tests/system/collector.py` compares many more with a real
 //! OpenTelemetry Collector.
 
 mod expressions;

@@ -1,4 +1,4 @@
-//! Decisions and what they leave in the data. `.ci/collector.py` compares them with those of a
+//! Decisions and what they leave in the data. `alloy-bin/tests/system/collector.py` compares them with those of a
 //! Collector.
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Compares the receiver with that of the OpenTelemetry Collector (`table.json`, created by `.ci/tables.py`), and
+//! Compares the receiver with that of the OpenTelemetry Collector (`table.json`, created by `alloy-bin/tests/system/tables.py`), and
 //! tests what is different here.
 
 use bytes::Bytes;

@@ -1,5 +1,5 @@
 //! One line for each condition: the spans of a trace, and whether the condition holds. The results of the OpenTelemetry
-//! Collector are compared in `.ci/collector.py`.
+//! Collector are compared in `alloy-bin/tests/system/collector.py`.
 
 use std::time::Duration;
 

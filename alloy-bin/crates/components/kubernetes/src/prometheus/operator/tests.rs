@@ -1,5 +1,5 @@
 //! Compares the scrape configurations of monitors with those that the Prometheus operator generates
-//! (`table.json`, created by `.ci/tables.py`), and tests invalid monitors.
+//! (`table.json`, created by `alloy-bin/tests/system/tables.py`), and tests invalid monitors.
 
 use std::collections::BTreeMap;
 

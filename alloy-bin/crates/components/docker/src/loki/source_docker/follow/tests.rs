@@ -1,4 +1,4 @@
-//! Tests of one container's log with an engine that follows a script. `.ci/containers.py` has the same
+//! Tests of one container's log with an engine that follows a script. `alloy-bin/tests/system/containers.py` has the same
 //! with a real engine.
 
 use tokio::sync::mpsc;

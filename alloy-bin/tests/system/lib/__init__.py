@@ -1,4 +1,4 @@
-"""What the scripts of `.ci` share: what is imported here is what most of them need.
+"""What the system tests share: what is imported here is what most of them need.
 
 | file | what it has |
 | --- | --- |

@@ -239,7 +239,7 @@ def compare_with_golden(releases: dict[str, str]) -> None:
             (golden / name).write_text(text)
         old = (golden / name).read_text() if (golden / name).exists() else ""
         lines = difflib.unified_diff(old.splitlines(), text.splitlines(), "kept", "now", lineterm="", n=1)
-        expect(f"{name} is up to date (.ci/chart.py --update)", old == text, "\n".join(lines))
+        expect(f"{name} is up to date (alloy-bin/tests/system/chart.py --update)", old == text, "\n".join(lines))
     known = {path.name for path in golden.glob("*")}
     expect("golden renders are of values files that exist", known == set(kept), sorted(known ^ set(kept)))
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, ClassVar, NoReturn, TypeVar
 
 T = TypeVar("T")
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+ROOT = pathlib.Path(__file__).resolve().parents[4]
 CACHE = pathlib.Path(os.environ.get("ALLOY_CI_CACHE", pathlib.Path.home() / ".cache/alloy-ci")).absolute()
 # What a test writes. Each sees its own folder here, and has its own network, so paths and ports are the same in every run.
 FOLDER = pathlib.Path("/tmp/alloy-test")

@@ -11,7 +11,7 @@ from typing import Any
 
 Json = dict[str, Any]
 WORKLOADS = ("StatefulSet", "Deployment", "DaemonSet")
-ROOT = pathlib.Path(__file__).resolve().parents[1]
+ROOT = pathlib.Path(__file__).resolve().parents[3]
 # The longest that the agent takes to stop, as its own code says.
 STOP_S = 1 + sum(int(re.findall(rf"{name}: Duration = Duration::from_secs\((\d+)\)", (ROOT / path).read_text())[0]) for path, name in (
     ("alloy-bin/src/run.rs", "HAND_OVER_PATIENCE"), ("alloy-bin/crates/runtime/graph/src/stop.rs", "STOP_PATIENCE"),
