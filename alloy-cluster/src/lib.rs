@@ -18,112 +18,59 @@
 //! names (A, AAAA, SRV) and files. All of these are looked up again at regular intervals.
 #![forbid(unsafe_code)]
 
-mod node;
-
-mod view;
-
-mod membership;
-
-mod key;
-mod sharder;
-
-mod rendezvous;
-mod ring;
-
-mod assignment;
-mod bounded;
-
+// Each folder begins with a table of its files.
 mod backlogs;
 mod balance;
+mod error;
 mod handover;
+mod members;
+mod net;
+mod sharding;
 mod store;
-
 mod swim;
-
-mod codec;
-#[cfg(feature = "tokio")]
-mod frame;
-mod hint;
-mod lease;
-mod packet;
-mod seal;
 mod timers;
-mod versions;
-
-mod transport;
-
-#[cfg(feature = "dns")]
-mod dns;
-#[cfg(feature = "tokio")]
-mod place;
-
-#[cfg(feature = "tokio")]
-mod check;
-#[cfg(feature = "tokio")]
-mod cluster;
-#[cfg(feature = "tokio")]
-mod counters;
-#[cfg(feature = "tokio")]
-mod driver;
-#[cfg(feature = "tokio")]
-mod findings;
-#[cfg(feature = "tokio")]
-mod handover_driver;
-#[cfg(feature = "tokio")]
-mod link;
-#[cfg(feature = "tokio")]
-mod link_seal;
-#[cfg(feature = "tokio")]
-mod udp;
+mod wire;
 #[cfg(feature = "tokio")]
 mod worker;
-
-mod config;
-mod error;
-mod event;
-mod problem;
 mod worker_report;
 
 #[cfg(feature = "testing")]
 pub mod testing;
 
-#[cfg(test)]
-mod recorded;
-
-pub use assignment::{Assignment, Move};
 pub use backlogs::{Backlog, BacklogStatus, Backlogs};
 pub use balance::{Balancer, KeyCost, Load, MemberLoad, Workload};
-pub use config::Timing;
 pub use error::Error;
-pub use event::ClusterEvent;
 pub use handover::{
     ATTACHMENT_BYTES_MAX, Activity, Event, Handover, HandoverOptions, HandoverStats, KeyProblem,
     KeyProblemKind, KeyStatus, Origin, Placement, STATE_BYTES_MAX, Trust, Version,
 };
-pub use hint::Hint;
-pub use key::StableKey;
-pub use lease::Lease;
-pub use membership::{Membership, Solo};
-pub use node::{Node, NodeName};
-pub use problem::{PeerProblem, ProblemKind};
-pub use rendezvous::Rendezvous;
-pub use ring::Ring;
-pub use seal::KeyRing;
-pub use sharder::{Key, Rank, Sharder};
+pub use members::config::Timing;
+pub use members::event::ClusterEvent;
+pub use members::hint::Hint;
+pub use members::lease::Lease;
+pub use members::membership::{Membership, Solo};
+pub use members::node::{Node, NodeName};
+pub use members::problem::{PeerProblem, ProblemKind};
+pub use members::view::{Member, Phase, View};
+pub use net::transport::Transport;
+pub use sharding::assignment::{Assignment, Move};
+pub use sharding::key::StableKey;
+pub use sharding::rendezvous::Rendezvous;
+pub use sharding::ring::Ring;
+pub use sharding::sharder::{Key, Rank, Sharder};
 pub use store::{SavedState, StateFile, StateFolder, StateStore};
 pub use swim::{Refused, Swim, SwimConfig, SwimStats};
-pub use transport::Transport;
-pub use view::{Member, Phase, View};
+pub use wire::seal::KeyRing;
 pub use worker_report::{WorkerReport, WorkerReportKind};
 
 #[cfg(feature = "tokio")]
 pub use {
-    cluster::{Cluster, ClusterConfig, LinkListen, Listen, bind, bind_with},
-    counters::{Stats, Traffic},
-    driver::Driver,
-    frame::LINK_MAGIC,
-    handover_driver::{Group, Groups, HandoverDriver},
-    link::Incoming,
-    udp::Udp,
+    handover::driver::{Group, Groups, HandoverDriver},
+    net::cluster::{Cluster, ClusterConfig, LinkListen, Listen, bind, bind_with},
+    net::counters::{Stats, Traffic},
+    net::driver::Driver,
+    net::link::Incoming,
+    net::udp::Udp,
+    wire::frame::LINK_MAGIC,
     worker::{Departure, JobStats, KeyState, StopSignal, Worker, WorkerHandle},
 };

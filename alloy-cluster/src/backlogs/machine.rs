@@ -10,7 +10,7 @@ use super::backlog::Backlog;
 use super::cut_off::CutOff;
 use super::peers::Peers;
 use super::wire::{self, Absent, Message, Revision};
-use crate::lease::VIEW_RECOVERY;
+use crate::members::lease::VIEW_RECOVERY;
 use crate::{Key, Lease, NodeName, View};
 
 /// The time after its start in which a node that sees no other member sends nothing, because it may still be joining.

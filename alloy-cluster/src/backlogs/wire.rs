@@ -18,7 +18,7 @@ use twox_hash::XxHash3_64;
 
 use super::backlog::{Backlog, KEYS_MAX};
 use crate::NodeName;
-use crate::codec::{CodecError, put_text, take_name, take_u8, take_u32, take_u64};
+use crate::wire::codec::{CodecError, put_text, take_name, take_u8, take_u32, take_u64};
 
 const VERSION: u8 = 1;
 /// The size from which on a report takes no further absent members. With the last one it stays below the 32 MiB of a

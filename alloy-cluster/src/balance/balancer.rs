@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::plan::{LIMIT, Loaded, Situation};
 use super::wire::{AGE_UNKNOWN, MARK, Message, Report};
 use super::workload::{KeyCost, Load, Workload};
-use crate::rendezvous::mix;
-use crate::versions::PLACEMENT_VERSION;
+use crate::sharding::rendezvous::mix;
+use crate::wire::versions::PLACEMENT_VERSION;
 use crate::{Member, NodeName, Phase, View};
 
 /// Interval at which a member measures its load, tells one other member all loads, and offers keys. A load reaches 1,000

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::workload::KeyCost;
 use crate::Member;
-use crate::rendezvous::mix;
+use crate::sharding::rendezvous::mix;
 
 /// A member above this multiple of the mean level is overloaded. The rest up to 1.10 is for errors of measurement.
 pub(super) const LIMIT: f64 = 1.08;

@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 
 use super::cost::{Cost, bounded};
 use super::workload::KeyCost;
-use crate::codec::{CodecError, take_u8, take_u32, take_u64};
+use crate::wire::codec::{CodecError, take_u8, take_u32, take_u64};
 
 pub(super) const MARK: u8 = 0xb0;
 pub(super) const AGE_UNKNOWN: u16 = u16::MAX;

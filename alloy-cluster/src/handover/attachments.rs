@@ -12,7 +12,7 @@ use super::entry::Role;
 use super::machine::{Handover, TICK};
 use super::types::{ATTACHMENT_BYTES_MAX, STATE_BYTES_MAX};
 use super::wire::Message;
-use crate::versions::PLACEMENT_VERSION;
+use crate::wire::versions::PLACEMENT_VERSION;
 use crate::{Key, NodeName};
 
 /// No further attachment is sent while this many bytes are not confirmed. The queue of a link holds 64 MiB.

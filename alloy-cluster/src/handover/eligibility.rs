@@ -12,7 +12,7 @@ use super::ability::Ability;
 use super::key_sets::{Compared, SINCE_VERSION};
 use super::machine::Handover;
 use super::types::{KeyProblem, KeyProblemKind};
-use crate::versions::PLACEMENT_VERSION;
+use crate::wire::versions::PLACEMENT_VERSION;
 use crate::{Key, NodeName, Rank};
 
 /// Time for which a member may lack a new key. It can be short: a stand-in only begins the work early.

@@ -8,7 +8,7 @@ use super::entry::Role;
 use super::loans::Loan;
 use super::machine::Handover;
 use super::types::Trust;
-use crate::lease::VIEW_RECOVERY;
+use crate::members::lease::VIEW_RECOVERY;
 use crate::{Key, Lease};
 
 impl Handover {

@@ -21,8 +21,8 @@ use super::saved::Restart;
 use super::types::{Activity, Event, HandoverOptions, HandoverStats, KeyStatus, STATE_BYTES_MAX, Version};
 use super::wire::Message;
 use super::zones::Zones;
-use crate::codec::CodecError;
-use crate::event::ClusterEvent;
+use crate::members::event::ClusterEvent;
+use crate::wire::codec::CodecError;
 use crate::{Key, NodeName, Phase, Sharder, View};
 
 /// Interval at which the deadlines of claims are checked while there are any. Deadlines are exact to this time.

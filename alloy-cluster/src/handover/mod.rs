@@ -1,9 +1,10 @@
-//! Handover of keys and their state between owners: claim, release, replicate. This module does no I/O.
+//! Handover of keys and their state between owners: claim, release, replicate.
 //!
 //! | file | purpose |
 //! | --- | --- |
 //! | `types.rs` | options, events, origins, versions, status |
 //! | `machine.rs` | [`Handover`]: the functions that the caller uses |
+//! | `driver.rs` | connects the handovers of a member with its cluster and the clock; the only file with I/O |
 //! | `entry.rs` | what a handover knows about one key |
 //! | `affected.rs` | finds the keys that a new view affects |
 //! | `claims.rs` | how a key changes its owner: who is asked, who answers what, when to start without an answer |
@@ -42,6 +43,8 @@ mod attachments;
 mod claims;
 mod confirmations;
 mod costs;
+#[cfg(feature = "tokio")]
+pub(crate) mod driver;
 mod eligibility;
 mod entry;
 mod interruptions;

@@ -13,7 +13,7 @@ use std::time::Instant;
 use super::key_sets::hash;
 use super::machine::Handover;
 use super::wire::Message;
-use crate::versions::PLACEMENT_VERSION;
+use crate::wire::versions::PLACEMENT_VERSION;
 use crate::{Key, NodeName, Phase, View};
 
 /// Largest number of keys that one member pins in one group. They take 197 kB in a message.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::machine::Handover;
-use crate::rendezvous::is_another_zone;
+use crate::sharding::rendezvous::is_another_zone;
 use crate::{Key, NodeName, Rank, View};
 
 /// The reasons for the owner of a key.

@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::machine::Handover;
 use super::types::{HandoverOptions, Trust};
 use super::wire::Message;
-use crate::event::ClusterEvent;
+use crate::members::event::ClusterEvent;
 use crate::{Key, Member, Node, NodeName, PeerProblem, Phase, ProblemKind, Rank, Sharder, View};
 
 /// The version of the protocol from which on members send their rules.

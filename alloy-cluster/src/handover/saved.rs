@@ -16,7 +16,7 @@ use super::entry::{Held, Role, Source};
 use super::machine::Handover;
 use super::types::{STATE_BYTES_MAX, Version};
 use super::wire::{AnswerKind, Copy, Message};
-use crate::hint::MEMBERS_MAX;
+use crate::members::hint::MEMBERS_MAX;
 use crate::{Hint, Key, NodeName, Phase, View};
 
 /// The version of the protocol from which on members wait for each other and mark saved states.

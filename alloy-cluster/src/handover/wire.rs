@@ -28,7 +28,7 @@ use super::ability::Ability;
 use super::pins::{PINS_MAX, Terms};
 use super::rules::Rules;
 use super::types::{STATE_BYTES_MAX, Version};
-use crate::codec::{CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64};
+use crate::wire::codec::{CodecError, put_text, take_name, take_slice, take_u8, take_u32, take_u64};
 use crate::{Key, NodeName};
 
 const VERSION: u8 = 1;
@@ -353,7 +353,7 @@ fn take_flag(bytes: &mut &[u8]) -> Result<bool, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::recorded::{SESSION_20F842F, recorded, session};
+    use crate::wire::recorded::{SESSION_20F842F, recorded, session};
 
     #[test]
     fn messages_of_0_1_0_are_read_and_written() {

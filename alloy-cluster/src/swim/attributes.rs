@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::by_name::{ByName, Named};
-use crate::codec::{Attributes, CodecError};
-use crate::node::Identity;
-use crate::versions::Versions;
+use crate::members::node::Identity;
+use crate::wire::codec::{Attributes, CodecError};
+use crate::wire::versions::Versions;
 use crate::{NodeName, Phase};
 
 /// Largest number of members whose attributes are kept: a cluster of 10,000 and as many members

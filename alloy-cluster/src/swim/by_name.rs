@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash, Hasher};
 
 use crate::NodeName;
-use crate::rendezvous::mix;
+use crate::sharding::rendezvous::mix;
 
 /// A value that has a name.
 pub(super) trait Named {

@@ -9,9 +9,9 @@ use foca::State;
 use super::protocol::Swim;
 use super::suspicion::Suspicion;
 use super::watch::Silence;
-use crate::codec;
-use crate::node::Identity;
-use crate::packet::{self, Head, NOTICE, PacketKind};
+use crate::members::node::Identity;
+use crate::wire::codec;
+use crate::wire::packet::{self, Head, NOTICE, PacketKind};
 use crate::{NodeName, Phase};
 
 /// Number of waiting news items from which on newcomers are no longer passed on. These items fill

@@ -9,7 +9,7 @@ use foca::{Member, State};
 
 use super::by_name::{ByName, Named};
 use crate::NodeName;
-use crate::node::Identity;
+use crate::members::node::Identity;
 
 pub(super) struct Known {
     last: ByName<Member<Identity>>,

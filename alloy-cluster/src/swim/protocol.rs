@@ -20,14 +20,14 @@ use super::strangers::Strangers;
 use super::suspicion::{Due, Suspicions};
 use super::types::{Refused, SwimConfig, SwimStats};
 use super::watch::{TICKS, Watch};
-use crate::codec::{self, Attributes, Codec};
-use crate::config::Timing;
-use crate::event::ClusterEvent;
-use crate::node::Identity;
-use crate::packet;
-use crate::seal::{KeyRing, Sealer};
+use crate::members::config::Timing;
+use crate::members::event::ClusterEvent;
+use crate::members::node::Identity;
 use crate::timers::Timers;
-use crate::versions::{REVISION_COUNTER, Versions};
+use crate::wire::codec::{self, Attributes, Codec};
+use crate::wire::packet;
+use crate::wire::seal::{KeyRing, Sealer};
+use crate::wire::versions::{REVISION_COUNTER, Versions};
 use crate::{Error, NodeName, Phase, View};
 
 /// Largest number of packets that wait to be sent. New ones are dropped. A caller that polls after each call stays

@@ -12,10 +12,10 @@ use super::duties::NEWCOMERS_MAX;
 use super::protocol::{Standing, Swim};
 use super::screen::screen;
 use super::sync::{FullState, SyncKind, Told};
-use crate::codec::{self, Attributes, CodecError};
-use crate::event::ClusterEvent;
-use crate::node::{Identity, Life};
-use crate::packet::{self, NOTICE, Packet, PacketError, PacketKind};
+use crate::members::event::ClusterEvent;
+use crate::members::node::{Identity, Life};
+use crate::wire::codec::{self, Attributes, CodecError};
+use crate::wire::packet::{self, NOTICE, Packet, PacketError, PacketKind};
 use crate::{NodeName, Phase, View};
 
 impl Swim {

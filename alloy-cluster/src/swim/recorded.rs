@@ -9,12 +9,12 @@ use foca::{Member as Known, Message, State};
 
 use super::screen::screen;
 use super::sync::{FullState, SyncKind};
-use crate::codec::{self, Attributes};
-use crate::node::{Identity, Life};
-use crate::packet::{self, Head, PacketKind, cluster_hash};
-use crate::recorded::{Received, SESSION_20F842F, recorded, session};
-use crate::seal::{KeyRing, Sealer};
-use crate::versions::Versions;
+use crate::members::node::{Identity, Life};
+use crate::wire::codec::{self, Attributes};
+use crate::wire::packet::{self, Head, PacketKind, cluster_hash};
+use crate::wire::recorded::{Received, SESSION_20F842F, recorded, session};
+use crate::wire::seal::{KeyRing, Sealer};
+use crate::wire::versions::Versions;
 use crate::{ClusterEvent, Member, Node, Phase, Refused, Swim, SwimConfig, Timing};
 
 const CLUSTER: &str = "recorded";

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use super::attributes::ATTRIBUTES_MAX;
 use super::protocol::{Standing, Swim};
-use crate::codec::Attributes;
-use crate::event::ClusterEvent;
-use crate::node::Identity;
+use crate::members::event::ClusterEvent;
+use crate::members::node::Identity;
+use crate::wire::codec::Attributes;
 use crate::{Member, Node, NodeName, Phase, View};
 
 impl Swim {

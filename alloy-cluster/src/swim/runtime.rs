@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use foca::{Notification, PeriodicParams, Timer};
 
-use crate::config::Timing;
-use crate::node::Identity;
-use crate::packet::{ENVELOPE_BYTES, PACKET_BYTES_MAX};
-use crate::seal::SEAL_BYTES;
+use crate::members::config::Timing;
+use crate::members::node::Identity;
+use crate::wire::packet::{ENVELOPE_BYTES, PACKET_BYTES_MAX};
+use crate::wire::seal::SEAL_BYTES;
 
 /// Returns how often each node sends one piece of news: 4 * log10(n + 1) times in a cluster of n
 /// members. The news then reaches all members except a share of e^-12. The result is 6 for up to 30

@@ -9,8 +9,8 @@ use bytes::{Buf, BufMut};
 use foca::{Codec as _, Header, Member, Message, State};
 
 use crate::NodeName;
-use crate::codec::{Attributes, Codec, CodecError};
-use crate::node::Identity;
+use crate::members::node::Identity;
+use crate::wire::codec::{Attributes, Codec, CodecError};
 
 /// A packet that was decoded completely.
 pub(super) struct Screened {

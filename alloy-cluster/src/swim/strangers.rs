@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::protocol::Swim;
-use crate::event::ClusterEvent;
-use crate::node::Identity;
-use crate::versions::Versions;
+use crate::members::event::ClusterEvent;
+use crate::members::node::Identity;
+use crate::wire::versions::Versions;
 use crate::{PeerProblem, ProblemKind};
 
 /// Largest number of addresses that are remembered, at about 150 bytes each.

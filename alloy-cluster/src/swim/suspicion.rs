@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::NodeName;
-use crate::node::Identity;
+use crate::members::node::Identity;
 
 /// Interval between two notifications of one suspect. Several of them fit into the shortest
 /// sensible suspicion time.

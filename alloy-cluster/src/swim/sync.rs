@@ -18,8 +18,8 @@ use foca::Member;
 use super::attributes::AttributeStore;
 use super::known::Known;
 use super::protocol::Swim;
-use crate::codec::{Attributes, CodecError, put_member, take_member, take_u8, take_u32};
-use crate::node::Identity;
+use crate::members::node::Identity;
+use crate::wire::codec::{Attributes, CodecError, put_member, take_member, take_u8, take_u32};
 use crate::{ClusterEvent, NodeName};
 
 const VERSION: u8 = 1;

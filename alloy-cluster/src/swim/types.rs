@@ -1,8 +1,8 @@
 //! The configuration of a node, and its counters.
 
 use crate::Member;
-use crate::config::Timing;
-use crate::seal::KeyRing;
+use crate::members::config::Timing;
+use crate::wire::seal::KeyRing;
 
 /// The identity and the settings of a node.
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@
 use std::time::{Duration, Instant};
 
 use crate::View;
-use crate::node::Identity;
+use crate::members::node::Identity;
 
 /// Number of members that each node watches. There are two because two nodes may fail at the same
 /// time.

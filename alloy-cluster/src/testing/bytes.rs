@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use crate::packet::{self, Head, PacketKind};
-use crate::seal::Sealer;
-use crate::versions::Versions;
+use crate::wire::packet::{self, Head, PacketKind};
+use crate::wire::seal::Sealer;
+use crate::wire::versions::Versions;
 use crate::{Member, Node, Phase, Swim, SwimConfig, Timing};
 
 const CLUSTER: &str = "fuzzed";
@@ -33,12 +33,12 @@ pub fn envelope(kind: u8, digest: u64, payload: &[u8]) -> Vec<u8> {
 /// of the two is valid.
 #[cfg(feature = "tokio")]
 pub fn decode_link(bytes: &[u8]) -> (bool, bool) {
-    let hello = crate::frame::Hello::decode(bytes);
+    let hello = crate::wire::frame::Hello::decode(bytes);
     if let Ok(hello) = &hello {
-        let again = crate::frame::Hello::decode(&hello.encode());
+        let again = crate::wire::frame::Hello::decode(&hello.encode());
         assert_eq!(again.as_ref(), Ok(hello), "what decodes encodes to the same");
     }
-    let frame = crate::frame::Frame::decode(bytes::Bytes::copy_from_slice(bytes));
+    let frame = crate::wire::frame::Frame::decode(bytes::Bytes::copy_from_slice(bytes));
     if let Ok(frame) = &frame {
         let (head, payload) = frame.encode();
         assert_eq!([&head[4..], &payload].concat(), bytes, "what decodes encodes to the same");

@@ -18,7 +18,7 @@ use super::simulated::{Delivery, Simulated};
 use super::worker::{CostOf, STEP, Started, Worker};
 use crate::swim::Everybody;
 use crate::timers::Timers;
-use crate::versions::Versions;
+use crate::wire::versions::Versions;
 use crate::{
     Balancer, ClusterEvent, Handover, HandoverOptions, Key, KeyRing, Member, Node, NodeName, Phase,
     Rendezvous, Sharder, Swim, SwimConfig, View,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use crate::View;
-use crate::view::Content;
+use crate::members::view::Content;
 
 /// Smallest number of entries at which dead ones are removed. Above it, this happens when the
 /// number has doubled since the last time.

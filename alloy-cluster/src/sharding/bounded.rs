@@ -11,7 +11,7 @@
 //! does, but the order is the same on every machine: the requests are made in rounds, and in each
 //! round in the order of the keys.
 
-use crate::rendezvous::draw;
+use crate::sharding::rendezvous::draw;
 use crate::{Key, Phase, Rank, Sharder, View};
 
 /// Returns the owner of each key as an index in the view, or `u32::MAX` if no member is active.

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
 
-use crate::node::{Identity, Life};
-use crate::versions::Versions;
+use crate::members::node::{Identity, Life};
+use crate::wire::versions::Versions;
 use crate::{NodeName, Phase};
 
 /// The length limits of names, zones, versions and metadata. With them, the header and the

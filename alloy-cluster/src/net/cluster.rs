@@ -10,13 +10,13 @@ use bytes::Bytes;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::counters::{Counters, Stats, Traffic};
-use crate::driver::{Driver, Parts};
-use crate::event::ClusterEvent;
-use crate::link::Incoming;
-use crate::place::{Lookup, Place};
+use crate::members::event::ClusterEvent;
+use crate::net::counters::{Counters, Stats, Traffic};
+use crate::net::driver::{Driver, Parts};
+use crate::net::link::Incoming;
+use crate::net::place::{Lookup, Place};
+use crate::net::udp::Udp;
 use crate::swim::check_metadata;
-use crate::udp::Udp;
 use crate::worker::Workers;
 use crate::{
     Error, Hint, KeyRing, Lease, Member, Membership, Node, NodeName, PeerProblem, Phase, Refused, Swim,

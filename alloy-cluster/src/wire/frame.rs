@@ -15,7 +15,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::NodeName;
-use crate::codec::{CodecError, put_text, take_name, take_text, take_u8, take_u64};
+use crate::wire::codec::{CodecError, put_text, take_name, take_text, take_u8, take_u64};
 
 /// The first bytes of every link.
 pub const LINK_MAGIC: [u8; 4] = [0xA1, b'L', b'N', b'K'];

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{CodecError, put_identity, take_identity, take_u8, take_u64};
-use crate::node::Life;
+use crate::members::node::Life;
+use crate::wire::codec::{CodecError, put_identity, take_identity, take_u8, take_u64};
 use crate::{Node, NodeName};
 
 const HEARS_NO_PACKETS: u8 = 1;

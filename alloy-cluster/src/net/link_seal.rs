@@ -13,7 +13,7 @@ use bytes::Bytes;
 use rand::TryRng;
 use rand::rngs::SysRng;
 
-use crate::seal::{KeyRing, Nonce, SALT_BYTES};
+use crate::wire::seal::{KeyRing, Nonce, SALT_BYTES};
 
 /// Largest number of salts in each of two generations. A link is opened once per pair of members
 /// and restart.

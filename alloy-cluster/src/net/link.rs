@@ -14,11 +14,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::NodeName;
-use crate::check::Check;
-use crate::counters::{Counters, OpenStream};
-use crate::frame::{FRAME_BYTES_MAX, FRAME_TAG_BYTES, Frame, HELLO_HEAD_BYTES, Hello};
-use crate::link_seal::{LinkKeys, LinkSeal, random_salt};
-use crate::seal::SALT_BYTES;
+use crate::net::counters::{Counters, OpenStream};
+use crate::net::link_seal::{LinkKeys, LinkSeal, random_salt};
+use crate::wire::check::Check;
+use crate::wire::frame::{FRAME_BYTES_MAX, FRAME_TAG_BYTES, Frame, HELLO_HEAD_BYTES, Hello};
+use crate::wire::seal::SALT_BYTES;
 
 /// Largest number of frames that wait for one peer.
 const QUEUE_FRAMES_MAX: usize = 1024;
@@ -324,8 +324,8 @@ mod tests {
 
     use super::*;
     use crate::KeyRing;
-    use crate::packet::cluster_hash;
-    use crate::recorded::recorded;
+    use crate::wire::packet::cluster_hash;
+    use crate::wire::recorded::recorded;
 
     /// Members of 0.1.0 send these bytes, and so does this version.
     #[tokio::test]

@@ -22,17 +22,17 @@ use twox_hash::XxHash3_64;
 
 use self::cipher::{decrypt, encrypt};
 use crate::Node;
-use crate::packet::PacketError;
+use crate::wire::packet::PacketError;
 
 #[cfg(feature = "encryption")]
 mod cipher;
 /// Without the feature there is no way to make a ring, so nothing is ever encrypted.
 #[cfg(not(feature = "encryption"))]
 mod cipher {
-    pub(super) fn encrypt(_key: &[u8; 32], _nonce: [u8; 24], _head: &[u8], _plain: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn encrypt(_key: &[u8; 32], _nonce: [u8; 24], _head: &[u8], _plain: &[u8]) -> Option<Vec<u8>> {
         None
     }
-    pub(super) fn decrypt(
+    pub(crate) fn decrypt(
         _key: &[u8; 32],
         _nonce: [u8; 24],
         _head: &[u8],

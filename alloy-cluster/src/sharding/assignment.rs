@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use crate::bounded;
+use crate::sharding::bounded;
 use crate::{Key, Member, NodeName, Phase, Sharder, View};
 
 /// A key whose owner changes.

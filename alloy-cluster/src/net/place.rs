@@ -131,7 +131,7 @@ impl Place {
 
 #[cfg(feature = "dns")]
 async fn service(name: &str, server: Option<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-    timeout(RESOLVE_TIMEOUT, crate::dns::service(name, server)).await?
+    timeout(RESOLVE_TIMEOUT, crate::net::dns::service(name, server)).await?
 }
 
 #[cfg(not(feature = "dns"))]

@@ -150,7 +150,7 @@ impl Identity {
     /// on every machine.
     pub(crate) fn tag(&self) -> u64 {
         let mut bytes = Vec::with_capacity(160);
-        crate::codec::put_identity(&mut bytes, self);
+        crate::wire::codec::put_identity(&mut bytes, self);
         XxHash3_64::oneshot(&bytes)
     }
 

@@ -19,14 +19,14 @@ use tokio::time::{sleep, sleep_until};
 
 use self::checks::Checks;
 use self::leaving::Leaving;
-use crate::cluster::{ClusterConfig, Command};
-use crate::counters::Counters;
-use crate::event::ClusterEvent;
-use crate::frame::{Frame, Hello};
-use crate::link::{Incoming, LinkEvent, Outgoing, Receiver, receive_all};
-use crate::link_seal::LinkKeys;
-use crate::packet::{PACKET_BYTES_MAX, cluster_hash};
-use crate::place::{Lookup, Place};
+use crate::members::event::ClusterEvent;
+use crate::net::cluster::{ClusterConfig, Command};
+use crate::net::counters::Counters;
+use crate::net::link::{Incoming, LinkEvent, Outgoing, Receiver, receive_all};
+use crate::net::link_seal::LinkKeys;
+use crate::net::place::{Lookup, Place};
+use crate::wire::frame::{Frame, Hello};
+use crate::wire::packet::{PACKET_BYTES_MAX, cluster_hash};
 use crate::{Node, NodeName, Phase, Swim, Transport, View};
 
 /// Largest number of incoming connections without a first valid frame. Further connections are

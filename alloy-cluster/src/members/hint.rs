@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::codec::{self, CodecError};
-use crate::node::Life;
+use crate::members::node::Life;
+use crate::wire::codec::{self, CodecError};
 use crate::{NodeName, View};
 
 /// Largest number of members in a hint. Each takes 28 bytes plus its name.
@@ -80,7 +80,7 @@ fn decode(bytes: &[u8]) -> Result<Hint, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::recorded::recorded;
+    use crate::wire::recorded::recorded;
     use crate::{Member, Node};
 
     #[test]

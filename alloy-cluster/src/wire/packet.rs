@@ -21,8 +21,8 @@ use std::borrow::Cow;
 use bytes::{BufMut, Bytes, BytesMut};
 use twox_hash::XxHash3_64;
 
-use crate::seal::Sealer;
-use crate::versions::Versions;
+use crate::wire::seal::Sealer;
+use crate::wire::versions::Versions;
 
 /// The longest datagram that is sent or accepted. It fits into an Ethernet frame, with room for the
 /// headers of tunnels.
@@ -99,7 +99,7 @@ pub(crate) fn cluster_hash(name: &str) -> u64 {
 /// Puts a payload into its envelope, and encrypts it if there is a key.
 pub(crate) fn seal(sealer: &mut Sealer, head: Head, payload: &[u8]) -> Bytes {
     let Head { version, speaks, cluster, kind, digest } = head;
-    let mut packet = BytesMut::with_capacity(ENVELOPE_BYTES + crate::seal::SEAL_BYTES + payload.len());
+    let mut packet = BytesMut::with_capacity(ENVELOPE_BYTES + crate::wire::seal::SEAL_BYTES + payload.len());
     packet.put_slice(&MAGIC);
     packet.put_slice(&[version, sealer.key_id(), kind as u8, speaks.beside(version)]);
     packet.put_u64_le(cluster);
@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::Node;
-    use crate::seal::KeyRing;
+    use crate::wire::seal::KeyRing;
 
     fn sealers() -> [Sealer; 2] {
         let node = Node { name: "n".into(), address: ([127, 0, 0, 1], 1).into(), incarnation: 1 };

@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::Driver;
-use crate::check::Check;
-use crate::findings::Findings;
-use crate::link::ask;
+use crate::net::findings::Findings;
+use crate::net::link::ask;
+use crate::wire::check::Check;
 use crate::{ClusterEvent, Node, NodeName, PeerProblem, ProblemKind};
 
 /// Interval between two checks. While this node is alone, it is a third of that.

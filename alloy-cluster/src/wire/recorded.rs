@@ -2,7 +2,7 @@
 //! versions may be in any cluster.
 
 /// The traffic that an agent received from two agents of commit 20f842f.
-pub(crate) const SESSION_20F842F: &str = include_str!("../fixtures/20f842f/session.txt");
+pub(crate) const SESSION_20F842F: &str = include_str!("../../fixtures/20f842f/session.txt");
 
 /// One line of a recorded session.
 pub(crate) struct Received {
@@ -25,7 +25,7 @@ pub(crate) fn session(text: &'static str) -> Vec<Received> {
 
 /// Returns the bytes with this name that the encoders of version 0.1.0 wrote.
 pub(crate) fn recorded(name: &str) -> Vec<u8> {
-    let lines = include_str!("../fixtures/0.1.0/wire.txt").lines();
+    let lines = include_str!("../../fixtures/0.1.0/wire.txt").lines();
     let found = lines.filter_map(|line| line.split_once(' ')).find(|(found, _)| *found == name);
     bytes(found.unwrap_or_else(|| panic!("{name} is not recorded")).1)
 }

@@ -1,0 +1,22 @@
+//! The byte formats between members. This module does no I/O.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `packet.rs` | the envelope of a datagram |
+//! | `codec.rs` | the messages of the membership protocol |
+//! | `frame.rs` | the hello and the frames of a link |
+//! | `check.rs` | the message by which two nodes find faults between them |
+//! | `seal.rs` | encryption, and detection of repeated packets |
+//! | `versions.rs` | the versions of the messages, and how two members choose one |
+//! | `recorded.rs` | messages of released versions, for tests |
+
+#[cfg(feature = "tokio")]
+pub(crate) mod check;
+pub(crate) mod codec;
+#[cfg(feature = "tokio")]
+pub(crate) mod frame;
+pub(crate) mod packet;
+#[cfg(test)]
+pub(crate) mod recorded;
+pub(crate) mod seal;
+pub(crate) mod versions;
