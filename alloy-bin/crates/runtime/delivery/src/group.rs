@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::backlog::Backlog;
-use super::unowned::Unowned;
 use super::{EndpointBlock, Error, Options, Outbox, Piece, Policy, WhenFull};
+use crate::wal::backlog::Backlog;
+use crate::wal::unowned::Unowned;
 use alloy_component::{Attempt, Branches, ConsumeError, Context, Health, Removal};
 use alloy_ownership::Ownership;
 use alloy_system::{Condition, Fault, essential};

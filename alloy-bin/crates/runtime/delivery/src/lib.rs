@@ -1,42 +1,12 @@
 //! Delivery: data that was accepted stays in a log on disk until the endpoint has it.
 //!
-//! | file | what |
+//! | part | content |
 //! | --- | --- |
-//! | `endpoint_log.rs` | the log of one endpoint |
-//! | `bases.rs` | the series that many records have, and how long the log keeps them |
-//! | `copies.rs` | finds the copy of a damaged base |
-//! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
-//! | `keeper.rs` | the thread that writes, syncs and cleans up the log, also while the disk is full |
-//! | `record.rs` | one record of the log: a small header and a ready-to-send piece of a request body |
-//! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
-//! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
-//! | `logs.rs` | the logs of one endpoint: its own, and those that it has adopted from members that have left |
-//! | `order.rs` | the order of a lane's records across members and logs |
-//! | `leaving.rs`, `parcel.rs` | a leaving member hands its logs to members that stay; the format for that |
-//! | `lane.rs` | the queue of one request in flight |
-//! | `delivery.rs`, `backoff.rs` | sends a request until it is taken or refused; the back-off |
-//! | `request.rs` | joins records into the body of a request |
-//! | `clearance.rs` | the question whether this node has to send the lines of a shared file |
-//! | `owner_fence.rs` | the answer to that question, from the ownership module |
-//! | `file_order.rs` | reports the records of a shared file in their order |
-//! | `apart.rs` | halves a request that is refused or always fails, until only the bad items are left |
-//! | `by_series.rs`, `culprits.rs` | the same for remote write, by target and metric; the bad series that were found |
-//! | `witness.rs`, `successes.rs` | the proof that the endpoint takes other data while a request fails |
-//! | `client.rs` | one POST and the meaning of its answer |
-//! | `otlp.rs` | one POST for OTLP, which has its own status codes |
-//! | `answer.rs`, `known_answers.rs` | which answers drop data, and which keep it; what each backend has stored |
-//! | `tenants.rs` | tenants whose data the endpoint refuses while it takes data of others |
-//! | `standing.rs` | whether an endpoint takes data, for health and metrics |
-//! | `rejection.rs` | the reasons why an endpoint refuses data permanently |
-//! | `succession.rs` | which endpoint gets the log of an endpoint that was removed |
-//! | `journal.rs` | the log of a component that keeps data for a while before it passes it on |
-//! | `open_logs.rs`, `unowned.rs` | the logs that are open, and the logs on disk that belong to no endpoint |
-//! | `stored.rs` | reads the bodies in a log for tools, without opening it |
-//! | `budget.rs` | the disk space that all logs may use together |
-//! | `options.rs`, `policy.rs` | everything that a component configures |
-//! | `flush_limit.rs` | how long an outbox continues to send after it is told to stop |
-//! | `block.rs` | the `endpoint` and `wal` blocks of the configuration |
-//! | `ledger.rs`, `backlog.rs` | the items of a log in its component's account; a backlog as a problem |
+//! | `settings/` | what a component configures |
+//! | `wal/` | the WAL of an endpoint |
+//! | `sending/` | the way from the WAL to the endpoint |
+//! | `refusals/` | the handling of failed requests |
+//! | `cluster/` | order across members, and the WALs of members that leave |
 //! | `metrics.rs` | the metrics of an endpoint |
 //! | `group.rs` | the endpoints of one component together |
 //! | `sink.rs` | the shell of the components that deliver data |
@@ -49,54 +19,14 @@
 //! Invariant: in the agent, only this crate and `alloy tools wal` use the crate `alloy_wal`.
 #![forbid(unsafe_code)]
 
-mod answer;
-mod apart;
-mod backlog;
-mod backoff;
-mod bases;
-mod block;
-mod budget;
-mod by_series;
-mod clearance;
-mod client;
-mod copies;
-mod culprits;
-mod delivery;
-mod endpoint_log;
-mod file_order;
-mod flush_limit;
+mod cluster;
 mod group;
-mod journal;
-mod keeper;
-mod known_answers;
-mod lane;
-mod leaving;
-mod ledger;
-mod logs;
 mod metrics;
-mod open_logs;
-mod options;
-mod order;
-#[cfg(feature = "otelcol")]
-mod otlp;
-mod owner_fence;
-mod parcel;
-mod policy;
-mod prepared_bases;
-mod reader;
-mod record;
-mod rejection;
-mod request;
-mod sender;
+mod refusals;
+mod sending;
+mod settings;
 mod sink;
-mod standing;
-mod stored;
-mod successes;
-mod succession;
-mod tenant_lanes;
-mod tenants;
-mod unowned;
-mod witness;
+mod wal;
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -111,31 +41,32 @@ use alloy_ownership::{Ownership, Relay};
 pub use group::Group;
 pub use metrics::{EndpointMetrics, EndpointMetrics as Figures};
 
-pub use clearance::{Clear, Clearance};
+pub use cluster::clearance::{Clear, Clearance};
 
-pub use block::{EndpointBlock, WalBlock, WalSettings, WhenFull};
-pub use budget::{MaxSize, limit_logs};
-pub use flush_limit::FlushLimit;
-pub use journal::{Journal, Staged, StoredRecord};
-pub use open_logs::logs_have_room;
-pub use options::{
+pub use refusals::rejection::Rejection;
+pub use settings::block::{EndpointBlock, WalBlock, WalSettings, WhenFull};
+pub use settings::flush_limit::FlushLimit;
+pub use settings::options::{
     Backends, Batching, Dialect, Endpoint, Form, LogLimits, NewerForm, OnTooManyRequests, Options, Retry,
     Splice, WithPoints,
 };
-pub use policy::{Policy, RetryLimit};
-pub use record::{Piece, Series};
-pub use rejection::Rejection;
+pub use settings::policy::{Policy, RetryLimit};
 pub use sink::{Sink, SinkArguments, SinkComponent};
-pub use stored::read_bodies;
-pub use unowned::{Unowned, UnownedLogs};
+pub use wal::budget::{MaxSize, limit_logs};
+pub use wal::journal::{Journal, Staged, StoredRecord};
+pub use wal::open_logs::logs_have_room;
+pub use wal::record::{Piece, Series};
+pub use wal::stored::read_bodies;
+pub use wal::unowned::{Unowned, UnownedLogs};
 
 // Released names.
-pub use journal::StoredRecord as Found;
+pub use wal::journal::StoredRecord as Found;
 
-use endpoint_log::{EndpointLog, items};
-use leaving::Leaving;
-use logs::Logs;
-use sender::Sender;
+use cluster::leaving::Leaving;
+use cluster::logs::Logs;
+use sending::sender::{Sender, Sending};
+use wal::endpoint_log::{EndpointLog, items};
+use wal::ledger;
 
 /// The reason why an outbox could not be opened or accepts no data.
 #[derive(Debug, thiserror::Error)]
@@ -199,7 +130,7 @@ impl Outbox {
             policy.segments,
         )?;
         let endpoint_log = Arc::new(endpoint_log);
-        open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
+        wal::open_logs::note(&options.directory, Arc::downgrade(&endpoint_log));
         let logs = Arc::new(Logs::open(Sender::new(endpoint_log.clone(), options, policy))?);
         Ok(Outbox { endpoint_log, sender: logs.own.clone(), logs, cluster: Arc::default() })
     }
@@ -295,7 +226,7 @@ impl Outbox {
         let bytes_max = self.sender.options.log.batch_bytes();
         std::iter::from_fn(move || {
             loop {
-                let group = rest.split_off(..endpoint_log::first_group(rest, bytes_max))?;
+                let group = rest.split_off(..wal::endpoint_log::first_group(rest, bytes_max))?;
                 let bytes = group[0].body.len();
                 if bytes <= bytes_max {
                     return Some(group);
@@ -352,7 +283,7 @@ impl Outbox {
     }
 
     /// Sends for at most `patience`, and ends the tasks of all logs.
-    async fn stop(&self, own: sender::Sending, patience: Duration) {
+    async fn stop(&self, own: Sending, patience: Duration) {
         let (stopped, leaving) = (Instant::now(), self.leaving());
         let mut tasks = self.logs.stop_adopting().await;
         tasks.push(own);
@@ -366,7 +297,7 @@ impl Outbox {
             Some(leaving) => (Instant::now() + answer).min(leaving.deadline),
             None => stopped + patience.max(answer),
         };
-        tasks.iter().for_each(sender::Sending::close);
+        tasks.iter().for_each(Sending::close);
         for sending in tasks {
             sending.finish(deadline).await;
         }

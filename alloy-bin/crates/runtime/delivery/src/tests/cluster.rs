@@ -126,7 +126,7 @@ async fn a_dead_member_delays_only_its_own_lanes_and_is_reported() {
 
     drop(one);
     let directory = world.folder.path().join("one/log");
-    eventually("the log is free", async || (!open_logs::is_open(&directory)).then_some(())).await;
+    eventually("the log is free", async || (!crate::wal::open_logs::is_open(&directory)).then_some(())).await;
     let one = member(&world, "one", Some(&two), LONG).await;
     let _sending = send(&one.outbox);
     world.counts(|counts| counts.samples == 25).await;
@@ -169,7 +169,7 @@ async fn a_member_that_was_cut_off_with_a_backlog_does_not_overtake_the_records_
 
     drop(two);
     let directory = world.folder.path().join("two/log");
-    eventually("the log is free", async || (!open_logs::is_open(&directory)).then_some(())).await;
+    eventually("the log is free", async || (!crate::wal::open_logs::is_open(&directory)).then_some(())).await;
     let two = member(&world, "two", Some(&one), LONG).await;
     let _sending = send(&two.outbox);
     two.holds(5).await;

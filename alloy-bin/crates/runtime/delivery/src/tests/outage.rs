@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use alloy_wal::{FaultyStorage, Item, Log};
 
 use super::*;
-use crate::endpoint_log::EndpointLog;
+use crate::wal::endpoint_log::EndpointLog;
 
 async fn outage(kind: ErrorKind) {
     let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start().await.unwrap());

@@ -256,7 +256,7 @@ async fn what_grows_too_old_on_the_way_is_dropped_and_counted() {
     world.options.retry.age_limit = Some(limit);
     world.receiver.answer(Answer::Refuse(503));
     let outbox = world.open().await;
-    let now = endpoint_log::now_ms() as i64;
+    let now = crate::wal::endpoint_log::now_ms() as i64;
     let young = now + 3_600_000;
     for number in [now - 3_600_000, now, young] {
         outbox.accept(&[record("test", 7, number)]).await.unwrap();

@@ -113,6 +113,19 @@ const MOVED: &[(&str, &str)] = &[
     ("alloy_component::ownership::tenures", "alloy_ownership::periods"),
 ];
 
+/// The modules that log and have moved into a folder of their crate: the released path, and the path of the code.
+const IN_FOLDERS: &[(&str, &str)] = &[
+    ("alloy_delivery::budget", "alloy_delivery::wal::budget"),
+    ("alloy_delivery::delivery", "alloy_delivery::sending::delivery"),
+    ("alloy_delivery::endpoint_log", "alloy_delivery::wal::endpoint_log"),
+    ("alloy_delivery::keeper", "alloy_delivery::wal::keeper"),
+    ("alloy_delivery::leaving", "alloy_delivery::cluster::leaving"),
+    ("alloy_delivery::logs", "alloy_delivery::cluster::logs"),
+    ("alloy_delivery::order", "alloy_delivery::cluster::order"),
+    ("alloy_delivery::otlp", "alloy_delivery::sending::otlp"),
+    ("alloy_delivery::succession", "alloy_delivery::wal::succession"),
+];
+
 /// The level of every part of the agent, and of what else `chosen` names: paths of code, each with its level. If two paths
 /// fit, the longer one counts. A name in `chosen` also covers the modules below it.
 pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(String, L)> {
@@ -135,6 +148,13 @@ pub(super) fn levels<L: Copy>(default: L, chosen: &BTreeMap<String, L>) -> Vec<(
         for (path, level) in &released {
             if let Some(rest) = behind(path, old).filter(|rest| !rest.is_empty()) {
                 levels.entry(format!("{new}{rest}")).or_insert(*level);
+            }
+        }
+    }
+    for (path, level) in levels.clone() {
+        for (old, new) in IN_FOLDERS {
+            if let Some(rest) = behind(&path, old) {
+                levels.entry(format!("{new}{rest}")).or_insert(level);
             }
         }
     }
@@ -200,8 +220,12 @@ mod tests {
         check(&[("alloy_bin", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::run", 1);
         check(&[("alloy_bin::run", 1)], "alloy_bin::cli", 0);
-        check(&[("alloy_bin::outbox", 1)], "alloy_delivery::lane", 1);
-        check(&[("alloy_bin::outbox", 1), ("alloy_bin::outbox::lane", 2)], "alloy_delivery::lane", 2);
+        check(&[("alloy_bin::outbox", 1)], "alloy_delivery::sending::lane", 1);
+        check(
+            &[("alloy_bin::outbox", 1), ("alloy_bin::outbox::order", 2)],
+            "alloy_delivery::cluster::order",
+            2,
+        );
         check(&[("alloy_bin::components", 1)], "alloy_loki::local::file_match", 1);
         check(&[("alloy_bin::components", 1)], "alloy_tailing", 0);
         // The crates of the graph hold modules that have names of their own.
@@ -226,7 +250,13 @@ mod tests {
         check(&[("alloy_bin::graph", 1)], "alloy_system::storage", 1);
         check(&[("alloy_bin::http_client", 1)], "alloy_http::oauth2", 1);
         check(&[("alloy_bin::kubernetes", 1)], "alloy_kube_client::watcher", 1);
-        check(&[("alloy_delivery", 1), ("alloy_delivery::custody", 2)], "alloy_delivery::endpoint_log", 2);
+        check(
+            &[("alloy_delivery", 1), ("alloy_delivery::custody", 2)],
+            "alloy_delivery::wal::endpoint_log",
+            2,
+        );
+        check(&[("alloy_delivery", 1), ("alloy_bin::outbox::keeper", 2)], "alloy_delivery::wal::keeper", 2);
+        check(&[("alloy_delivery::keeper", 2)], "alloy_delivery::wal::budget", 0);
         // The name of the crate itself covers all of it.
         check(&[("alloy_scraping", 1)], "alloy_scraping::scraper", 1);
         check(&[("alloy_bin::ownership", 1), ("alloy_ownership", 2)], "alloy_ownership::shard", 2);

@@ -1,0 +1,86 @@
+//! The order of the records of each shared file. The lines of one file can belong to several tenants, which are sent
+//! independently, but a [`Clearance`] takes a delivered record as proof that all earlier ones are delivered.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use alloy_wal::Position;
+
+use crate::wal::endpoint_log::EndpointLog;
+use crate::{Clear, Clearance};
+use alloy_formats::telemetry::Origin;
+
+/// The interval at which a record is checked while an earlier one of its file is not delivered.
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Passes the records of one log to a [`Clearance`] in their order.
+pub(crate) struct FileOrder {
+    pub(crate) clearance: Arc<dyn Clearance>,
+    endpoint_log: Arc<EndpointLog>,
+    files: Mutex<Files>,
+}
+
+/// The records of each file that are read and not reported as delivered. The window of the log limits their number.
+type Files = HashMap<u64, VecDeque<(Position, Origin)>>;
+
+impl FileOrder {
+    pub(crate) fn new(clearance: Arc<dyn Clearance>, endpoint_log: Arc<EndpointLog>) -> Self {
+        FileOrder { clearance, endpoint_log, files: Mutex::default() }
+    }
+
+    /// Notes the next record of the log.
+    pub(crate) fn read(&self, position: Position, origin: Origin) {
+        self.lock().entry(origin.key).or_default().push_back((position, origin));
+    }
+
+    /// Waits until it is known whether the first record of a lane may be sent.
+    pub(crate) async fn clear(&self, origin: &Origin) -> Clear {
+        loop {
+            let oldest = self.report(&mut self.lock(), origin.key);
+            if oldest.is_none_or(|oldest| oldest == (origin.tenure, origin.sequence)) {
+                return self.clearance.clear(origin).await;
+            }
+            if let Some(clear) = self.clearance.try_clear(origin) {
+                return clear;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Acknowledges a record. The lock keeps another lane from reporting it in between.
+    pub(crate) fn acknowledge(&self, position: Position, origin: &Origin) {
+        let mut files = self.lock();
+        self.endpoint_log.acknowledge(position);
+        if files.get(&origin.key).and_then(VecDeque::back).is_some_and(|(last, _)| *last >= position) {
+            self.report(&mut files, origin.key);
+        } else {
+            // A member that leaves hands over records that the sender has not read.
+            self.clearance.delivered(origin);
+        }
+    }
+
+    /// Waits until the clearance knows of the records that were acknowledged so far.
+    pub(crate) fn wait_for_reports(&self) {
+        drop(self.lock());
+    }
+
+    /// Reports the acknowledged records at the beginning of a file. Returns the period and the number of the next batch.
+    fn report(&self, files: &mut Files, key: u64) -> Option<(u64, u64)> {
+        let records = files.get_mut(&key)?;
+        while let Some((_, origin)) =
+            records.pop_front_if(|(position, _)| self.endpoint_log.is_delivered(*position))
+        {
+            self.clearance.delivered(&origin);
+        }
+        let oldest = records.front().map(|(_, origin)| (origin.tenure, origin.sequence));
+        if oldest.is_none() {
+            files.remove(&key);
+        }
+        oldest
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Files> {
+        self.files.lock().expect("no code panics while holding it")
+    }
+}

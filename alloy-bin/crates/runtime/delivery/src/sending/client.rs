@@ -1,0 +1,311 @@
+//! Sends one POST and interprets its answer.
+
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+
+use super::standing::Standing;
+use crate::Rejection;
+use crate::refusals::answer::{Count, Obstacle, Verdict};
+use crate::refusals::successes::Successes;
+#[cfg(feature = "otelcol")]
+use crate::settings::options::Dialect;
+use crate::settings::options::{Endpoint, NewerForm, OnTooManyRequests};
+use alloy_formats::telemetry::Work;
+use alloy_http::{Failure, HttpClient, is_redirected};
+
+/// The header that names the tenant that owns the data.
+pub(crate) const TENANT: HeaderName = HeaderName::from_static("x-scope-orgid");
+
+/// Maximum number of bytes that are read of an answer. Loki and Mimir first list the data that they
+/// refuse, and give the reason at the end.
+pub(crate) const ANSWER_BYTES: usize = 16 << 10;
+/// Maximum number of bytes of an answer that are logged.
+const SHOWN_BYTES: usize = 512;
+/// The longest wait for the body of an answer after its headers.
+const BODY_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The result of a request.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// The endpoint has taken the data, or all of it that it ever will.
+    Taken {
+        /// Number of items that the endpoint has written, if the answer contains it.
+        written: Option<u64>,
+        /// The items that the endpoint will never take.
+        rejected: Option<Rejected>,
+    },
+    /// The data was not taken, although nothing is wrong with it. It can be sent again later.
+    Later {
+        /// The reason why the endpoint does not take the request.
+        obstacle: Obstacle,
+        /// The error text for the log line.
+        why: String,
+        /// The endpoint's `Retry-After`.
+        after: Option<Duration>,
+    },
+    /// The endpoint will never take the data.
+    Never {
+        /// The error text for the log line.
+        why: String,
+        /// The reason for the counters.
+        reason: Rejection,
+        /// Number of items that the endpoint has written although it refused the request, if the
+        /// answer contains it.
+        written: Option<u64>,
+    },
+    /// The endpoint does not know the newer form, and has taken none of the data.
+    NotUnderstood {
+        /// The error text for the log line.
+        why: String,
+    },
+}
+
+/// The refused items of a request whose other items are stored.
+#[derive(Debug)]
+pub(crate) struct Rejected {
+    pub(crate) count: Count,
+    pub(crate) reason: Rejection,
+    /// The error text for the log line.
+    pub(crate) why: String,
+}
+
+impl Outcome {
+    /// The result of a request that was not successful. `written` is the number of stored items from the headers.
+    pub(crate) fn of(verdict: Verdict, why: String, after: Option<Duration>, written: Option<u64>) -> Self {
+        match verdict {
+            Verdict::Keep(obstacle) => Outcome::Later { obstacle, why, after },
+            Verdict::Split(reason) => Outcome::Never { why, reason, written },
+            // The text says that a part is stored, so a header without any item was not filled in.
+            Verdict::Partial(reason, count) => Outcome::Taken {
+                written: written.filter(|written| *written > 0),
+                rejected: Some(Rejected { count, reason, why }),
+            },
+        }
+    }
+
+    /// The result of a request without a complete answer.
+    pub(crate) fn unavailable(why: String) -> Self {
+        Outcome::Later { obstacle: Obstacle::Unavailable, why, after: None }
+    }
+
+    /// The reason why the endpoint has not taken all data, or `None` if it has.
+    fn trouble(&self) -> Option<&str> {
+        match self {
+            Outcome::Taken { rejected, .. } => rejected.as_ref().map(|rejected| rejected.why.as_str()),
+            Outcome::Later { why, .. } | Outcome::Never { why, .. } | Outcome::NotUnderstood { why } => {
+                Some(why)
+            }
+        }
+    }
+}
+
+/// A client for one endpoint, with its open connections.
+pub(crate) struct Client {
+    http: HttpClient,
+    endpoint: Endpoint,
+    on_too_many_requests: OnTooManyRequests,
+    /// Remembers whether the endpoint refuses every request now.
+    pub(crate) standing: Standing,
+    pub(crate) successes: Successes,
+    /// Items that count as sent, although the endpoint may have refused them.
+    pub(crate) uncertain_items: AtomicU64,
+}
+
+impl Client {
+    pub(crate) fn new(endpoint: Endpoint, on_too_many_requests: OnTooManyRequests) -> Self {
+        let http = HttpClient::new(&endpoint.http);
+        let (standing, successes, uncertain_items) = Default::default();
+        Client { http, endpoint, on_too_many_requests, standing, successes, uncertain_items }
+    }
+
+    /// Sends the body once. `newer` is the newer form, if the body has it; `tenant` is set if it is
+    /// not the endpoint's own tenant. `lane` chooses the backend if there are several.
+    pub(crate) async fn post(
+        &self,
+        body: Bytes,
+        newer: Option<&NewerForm>,
+        tenant: Option<&str>,
+        lane: u64,
+    ) -> Outcome {
+        let url = match &self.endpoint.backends {
+            None => Some(self.endpoint.url.clone()),
+            Some(backends) => backends.url(lane),
+        };
+        let Some(url) = url else {
+            return Outcome::Later {
+                obstacle: Obstacle::Outage,
+                why: "no backend is known".to_owned(),
+                after: None,
+            };
+        };
+        let mut request = Request::new(body);
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = url.clone();
+        let headers = newer.and(self.endpoint.newer_headers.as_ref()).unwrap_or(&self.endpoint.headers);
+        *request.headers_mut() = headers.clone();
+        if let Some(unpack) = self.endpoint.unpack {
+            unpack(&mut request);
+        }
+        #[cfg(feature = "otelcol")]
+        if self.endpoint.dialect != Dialect::Push {
+            super::otlp::prepare(self.endpoint.dialect, &mut request);
+        }
+        if let Some(tenant) = tenant.and_then(|tenant| HeaderValue::from_str(tenant).ok()) {
+            request.headers_mut().insert(TENANT, tenant);
+        }
+        let mut work = (!self.endpoint.takes_spans).then(|| Work::begin("deliver"));
+        if let Some(work) = &mut work {
+            work.set("url.full", &url);
+            work.set("http.request.body.size", request.body().len());
+        }
+        let outcome = match tokio::time::timeout(self.endpoint.timeout, self.http.send(request)).await {
+            Ok(Ok(response)) => self.judge(response, newer).await,
+            Ok(Err(error)) => {
+                let obstacle = match Failure::of(&error) {
+                    Failure::Credentials => Obstacle::Credentials,
+                    Failure::Unreachable => Obstacle::Outage,
+                    _ => Obstacle::Unavailable,
+                };
+                // hyper puts the important part of an error into its source.
+                Outcome::Later { obstacle, why: format!("{error:#}"), after: None }
+            }
+            Err(_) => Outcome::unavailable(format!("no answer within {:?}", self.endpoint.timeout)),
+        };
+        if let (Some(work), Some(why)) = (&mut work, outcome.trouble()) {
+            work.failed(why);
+        }
+        outcome
+    }
+
+    async fn judge(&self, response: Response<Incoming>, newer: Option<&NewerForm>) -> Outcome {
+        #[cfg(feature = "otelcol")]
+        if self.endpoint.dialect == Dialect::OtlpGrpc {
+            return super::otlp::judge_grpc(response, self.endpoint.timeout).await;
+        }
+        let is_redirected = is_redirected(&response);
+        let (head, body) = response.into_parts();
+        let (status, after) = (head.status, retry_after(&head.headers, SystemTime::now()));
+        let written = newer.and_then(|newer| written(&head.headers, newer));
+        let text = beginning(body, ANSWER_BYTES).await;
+        // A login page can also refuse the request, for example because it has no form.
+        let is_page = match is_redirected {
+            true => {
+                matches!(status.as_u16(), 200..=299 | 400 | 422)
+                    && (has_html(&head.headers) || is_html(&text))
+            }
+            false => status.is_success() && is_html(&text),
+        };
+        if is_page {
+            let why = format!("status {status} with a web page, such as one to log in: {}", shown(&text));
+            return Outcome::Later { obstacle: Obstacle::Credentials, why, after };
+        }
+        #[cfg(feature = "otelcol")]
+        if self.endpoint.dialect == Dialect::OtlpHttp && status.is_success() {
+            return super::otlp::taken(&text);
+        }
+        if status.is_success() {
+            return match (newer, written) {
+                // An endpoint of the older protocol finds nothing that it knows in the request, and
+                // still answers with success.
+                (Some(_), None) => {
+                    Outcome::NotUnderstood { why: format!("status {status}, nothing written") }
+                }
+                _ => Outcome::Taken { written, rejected: None },
+            };
+        }
+        let why = format!("status {status}: {}", shown(&text));
+        if newer.is_some() && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
+            return Outcome::NotUnderstood { why };
+        }
+        let verdict = Verdict::of(status, &String::from_utf8_lossy(&text));
+        let is_limited = status == StatusCode::TOO_MANY_REQUESTS && matches!(verdict, Verdict::Keep(_));
+        if is_limited && self.on_too_many_requests == OnTooManyRequests::Drop {
+            return Outcome::Never { why, reason: Rejection::TooManyRequests, written };
+        }
+        Outcome::of(verdict, why, after, written)
+    }
+}
+
+fn has_html(headers: &http::HeaderMap) -> bool {
+    headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().to_ascii_lowercase().starts_with(b"text/html"))
+}
+
+/// Returns true if the body is a web page. The content type alone does not tell: web frameworks use HTML for any text.
+fn is_html(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body).to_ascii_lowercase();
+    let is_markup = text.trim_start_matches('\u{feff}').trim_start().starts_with('<');
+    is_markup && ["<html", "<!doctype html", "<form", "<script"].iter().any(|tag| text.contains(tag))
+}
+
+/// The beginning of a body. The body is read to its end so that the connection can be reused. If it
+/// is longer than the limit, breaks off or does not end, only the connection is lost: the status
+/// has already told the result.
+async fn beginning(mut body: Incoming, bytes_max: usize) -> Vec<u8> {
+    let mut text = Vec::new();
+    let reading = async {
+        while text.len() <= bytes_max
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            text.extend_from_slice(frame.data_ref().map_or(b"", |data| &**data));
+        }
+    };
+    let _ = tokio::time::timeout(BODY_PATIENCE, reading).await;
+    text.truncate(bytes_max);
+    text
+}
+
+/// The beginning of an answer as human-readable text.
+pub(crate) fn shown(text: &[u8]) -> String {
+    String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)]).trim().to_owned()
+}
+
+/// Number of items that the endpoint has written, according to its headers. `None`: the headers do
+/// not contain it.
+fn written(headers: &http::HeaderMap, newer: &NewerForm) -> Option<u64> {
+    let number = |name: &&str| headers.get(*name)?.to_str().ok()?.trim().parse::<u64>().ok();
+    let said = newer.written_headers.iter().filter_map(number);
+    said.reduce(u64::saturating_add)
+}
+
+/// Reads `Retry-After` as seconds or as a date (RFC 9110, section 10.2.3). A date in the past gives
+/// `None`.
+pub(crate) fn retry_after(headers: &http::HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    match text.parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_names_its_pause_in_seconds_or_as_a_date() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777 - 90);
+        let check = |text: &'static str, expected: Option<u64>| {
+            let headers =
+                http::HeaderMap::from_iter([(header::RETRY_AFTER, text.parse().expect("a header"))]);
+            assert_eq!(retry_after(&headers, now).map(|wait| wait.as_secs()), expected, "{text}");
+        };
+        check("120", Some(120));
+        check(" 0 ", Some(0));
+        // The three forms of RFC 9110, section 5.6.7.
+        check("Sun, 06 Nov 1994 08:49:37 GMT", Some(90));
+        check("Sunday, 06-Nov-94 08:49:37 GMT", Some(90));
+        check("Sun Nov  6 08:49:37 1994", Some(90));
+        check("Sun, 06 Nov 1994 08:40:00 GMT", None);
+        check("soon", None);
+        check("-5", None);
+        check("1.5", None);
+        assert_eq!(retry_after(&http::HeaderMap::new(), now), None);
+    }
+}

@@ -1,0 +1,190 @@
+//! The queue of one request in flight: records arrive in order, and leave the queue as one batch
+//! for each request.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard};
+
+use bytes::Bytes;
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::delivery::Delivery;
+use crate::cluster::file_order::FileOrder;
+use crate::refusals::apart::Apart;
+use crate::refusals::culprits::Culprits;
+use crate::settings::options::Options;
+use crate::{Clear, Piece};
+use alloy_formats::Part;
+
+/// A record that is being sent, or a part of one.
+pub(crate) struct Pending {
+    /// The position to acknowledge. Only a whole record or the last part of a record has one.
+    pub(crate) position: Option<u64>,
+    pub(crate) piece: Piece,
+    /// The time when the record entered the lane.
+    pub(crate) since: Instant,
+    /// The record's share of the sender's memory limit. It is returned when the record is
+    /// acknowledged.
+    pub(crate) _room: Option<OwnedSemaphorePermit>,
+}
+
+impl Pending {
+    /// Creates a part of this record, which is not acknowledged.
+    pub(crate) fn part(&self, Part { body, items }: Part) -> Pending {
+        Pending {
+            position: None,
+            piece: Piece { body, items, ..self.piece.clone() },
+            since: self.since,
+            _room: None,
+        }
+    }
+
+    /// Replaces the content by the part of it that is still to be sent.
+    pub(crate) fn set_content(&mut self, rest: Option<Part>) {
+        (self.piece.body, self.piece.items) = rest.map_or((Bytes::new(), 0), |rest| (rest.body, rest.items));
+    }
+
+    /// Returns true if all content was sent ahead, and the record only waits to be acknowledged.
+    pub(crate) fn is_sent(&self) -> bool {
+        self.piece.body.is_empty()
+    }
+}
+
+/// The queue of one lane of one tenant. The sender's memory limit bounds it; the queue itself has no limit.
+#[derive(Default)]
+pub(crate) struct Lane {
+    queue: Mutex<Queue>,
+    changed: Notify,
+    culprits: Mutex<Culprits>,
+}
+
+#[derive(Default)]
+struct Queue {
+    records: VecDeque<Pending>,
+    /// True if the records must not wait for more, because there is no memory for these.
+    is_due: bool,
+}
+
+impl Lane {
+    pub(crate) fn push(&self, pending: Pending) {
+        self.queue().records.push_back(pending);
+        self.changed.notify_one();
+    }
+
+    /// Sends the queued records without waiting for a request to fill up.
+    pub(crate) fn hurry(&self) {
+        let mut queue = self.queue();
+        if !queue.is_due && !queue.records.is_empty() {
+            queue.is_due = true;
+            self.changed.notify_one();
+        }
+    }
+
+    /// Removes all queued records. Only the lane's own task may call this.
+    pub(crate) fn take_all(&self) -> Vec<Pending> {
+        std::mem::take(&mut self.queue().records).into()
+    }
+
+    /// Returns records to the front of the queue.
+    pub(crate) fn put_back(&self, records: Vec<Pending>) {
+        let mut queue = self.queue();
+        records.into_iter().rev().for_each(|pending| queue.records.push_front(pending));
+    }
+
+    pub(crate) fn culprits(&self) -> MutexGuard<'_, Culprits> {
+        self.culprits.lock().expect("no code panics while holding it")
+    }
+
+    /// Sends the records that arrive until `ended` is cancelled. `flushes` is the number of callers that wait until
+    /// everything is delivered.
+    pub(crate) async fn run(
+        &self,
+        delivery: &Delivery,
+        mut flushes: watch::Receiver<usize>,
+        ended: CancellationToken,
+    ) {
+        while let Some(batch) =
+            ended.run_until_cancelled(self.next_batch(&delivery.options, &mut flushes)).await
+        {
+            Apart::deliver(delivery, self, batch).await;
+        }
+    }
+
+    /// Waits until the first record may be sent. The records after it are sent with it, up to the
+    /// first one that may not be sent yet; the rest returns to the queue. Records that another node
+    /// sends are acknowledged here. No earlier record of the lane may be undelivered.
+    pub(crate) async fn clear(
+        &self,
+        batch: Vec<Pending>,
+        files: &FileOrder,
+        delivery: &Delivery,
+    ) -> Vec<Pending> {
+        // All questions are announced at once, so that the answers arrive together.
+        let origins = batch.iter().filter_map(|pending| pending.piece.origin.as_ref());
+        origins.for_each(|origin| files.clearance.waits(origin));
+        let mut rest = VecDeque::from(batch);
+        let mut cleared = Vec::with_capacity(rest.len());
+        while let Some(pending) = rest.front() {
+            let clear = match &pending.piece.origin {
+                Some(origin) if cleared.is_empty() => Some(files.clear(origin).await),
+                _ => delivery.try_clear(&pending.piece),
+            };
+            let Some(clear) = clear else { break };
+            let Some(pending) = rest.pop_front() else { break };
+            match clear {
+                Clear::Send => cleared.push(pending),
+                Clear::Drop => delivery.leave_to_other(pending.position, &pending.piece),
+            }
+        }
+        self.put_back(rest.into());
+        cleared
+    }
+
+    /// Waits until there is a full request, or until the oldest record has waited long enough.
+    async fn next_batch(&self, options: &Options, flushes: &mut watch::Receiver<usize>) -> Vec<Pending> {
+        loop {
+            let hurry = *flushes.borrow_and_update() > 0;
+            match self.take(options, hurry) {
+                Taken::Batch(batch) => return batch,
+                Taken::Until(None) => self.changed.notified().await,
+                Taken::Until(Some(deadline)) => tokio::select! {
+                    () = self.changed.notified() => {}
+                    Ok(()) = flushes.changed() => {}
+                    () = tokio::time::sleep_until(deadline) => {}
+                },
+            }
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().expect("no code panics while holding it")
+    }
+
+    fn take(&self, options: &Options, hurry: bool) -> Taken {
+        let batching = &options.batching;
+        let Queue { records: queue, is_due } = &mut *self.queue();
+        let Some(oldest) = queue.front() else { return Taken::Until(None) };
+        let deadline = oldest.since + batching.deadline;
+        let (mut count, mut items, mut bytes) = (0, 0, 0);
+        for pending in queue.iter() {
+            items += pending.piece.items as usize;
+            bytes += (batching.form.weigh)(&pending.piece.body);
+            if count > 0 && (items > batching.max_items || bytes > batching.max_bytes) {
+                return Taken::Batch(queue.drain(..count).collect());
+            }
+            count += 1;
+        }
+        let full = items >= batching.max_items || bytes >= batching.max_bytes;
+        if std::mem::take(is_due) || full || hurry || Instant::now() >= deadline {
+            // This also gives the queue's memory away: after a burst of small records it would be large for ever.
+            return Taken::Batch(std::mem::take(&mut *queue).into());
+        }
+        Taken::Until(Some(deadline))
+    }
+}
+
+enum Taken {
+    Batch(Vec<Pending>),
+    Until(Option<Instant>),
+}

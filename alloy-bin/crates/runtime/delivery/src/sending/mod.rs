@@ -1,0 +1,26 @@
+//! The way from the WAL to the endpoint: reader, lanes, requests and retries.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `prepared_bases.rs` | the bases that a sender needs again and again while it is behind |
+//! | `sender.rs`, `reader.rs` | the tasks of one log; reads the log and fills the lanes |
+//! | `tenant_lanes.rs` | the lanes and the memory of one tenant |
+//! | `lane.rs` | the queue of one request in flight |
+//! | `delivery.rs`, `backoff.rs` | sends a request until it is taken or refused; the back-off |
+//! | `request.rs` | joins records into the body of a request |
+//! | `client.rs` | one POST and the meaning of its answer |
+//! | `otlp.rs` | one POST for OTLP, which has its own status codes |
+//! | `standing.rs` | whether an endpoint takes data, for health and metrics |
+
+pub(crate) mod backoff;
+pub(crate) mod client;
+pub(crate) mod delivery;
+pub(crate) mod lane;
+#[cfg(feature = "otelcol")]
+pub(crate) mod otlp;
+pub(crate) mod prepared_bases;
+pub(crate) mod reader;
+pub(crate) mod request;
+pub(crate) mod sender;
+pub(crate) mod standing;
+pub(crate) mod tenant_lanes;

@@ -1,0 +1,233 @@
+//! Reads the log from the first record that is not acknowledged, and fills the lanes of each tenant.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use alloy_wal::{Item, Position, Record};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::sender::Sender;
+use super::tenant_lanes::{Room, TenantLanes};
+use crate::Piece;
+use crate::refusals::tenants::Tenant;
+use crate::wal::record;
+
+/// The wait for more records after the first one, if requests wait much longer than this to fill up. Each look into
+/// the log wakes a thread, which costs as much as reading a small record.
+const GATHERING: Duration = Duration::from_millis(100);
+/// A shorter wait while much is written, because the log keeps only some of the newest records in memory.
+const SHORT_GATHERING: Duration = Duration::from_millis(20);
+/// Number of bytes between two waits from which the next one is shorter.
+const MANY_BYTES: usize = 256 << 10;
+
+/// The interval at which held and deferred records are checked again.
+const HELD_INTERVAL: Duration = Duration::from_millis(25);
+/// The longest wait for memory if a log has only one tenant at the moment. A deferred record has to be read twice.
+const ROOM_PATIENCE: Duration = Duration::from_secs(1);
+/// The most tenants with undelivered records in memory. The log is not read past a record of a further one.
+const TENANTS_MAX: usize = 1024;
+/// The interval at which the lanes of tenants without records are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Reads the log into the lanes. Waits while too much data is being sent.
+pub(crate) struct Reader {
+    log: Arc<Sender>,
+    tasks: Arc<Mutex<JoinSet<()>>>,
+    room: Room,
+    tenants: HashMap<Tenant, TenantLanes>,
+    swept: Instant,
+    /// True if a tenant may have deferred records.
+    has_deferred: bool,
+    /// The bytes that were read since the last wait for more.
+    gathered: usize,
+}
+
+impl Reader {
+    /// Creates a reader that adds the tasks of the lanes to `tasks`.
+    pub(crate) fn new(log: Arc<Sender>, tasks: Arc<Mutex<JoinSet<()>>>) -> Self {
+        let (room, swept) = (Room::shared(&log), Instant::now());
+        Reader { log, tasks, room, tenants: HashMap::new(), swept, has_deferred: false, gathered: 0 }
+    }
+
+    /// Reads forever.
+    pub(crate) async fn run(mut self) {
+        let log = self.log.clone();
+        let Sender { endpoint_log, gate, .. } = &*log;
+        while !gate.is_ready() {
+            tokio::time::sleep(HELD_INTERVAL).await;
+        }
+        let (mut next, mut checked): (Position, _) = (0, Instant::now());
+        loop {
+            if checked.elapsed() >= HELD_INTERVAL {
+                checked = Instant::now();
+                self.read_released().await;
+                self.read_deferred().await;
+            }
+            next = endpoint_log.next_to_send(next);
+            if !endpoint_log.is_in_window(next) {
+                tokio::time::sleep(HELD_INTERVAL).await;
+                continue;
+            }
+            let stored = endpoint_log.ledger.stored();
+            let items = endpoint_log.read(next).await;
+            if items.is_empty() {
+                if next >= endpoint_log.written_end() && !self.has_deferred && !gate.is_holding() {
+                    endpoint_log.caught_up(stored);
+                }
+                self.wait_for(next).await;
+            }
+            for item in items {
+                let end = item.next();
+                if !endpoint_log.is_in_window(end - 1) && endpoint_log.next_to_send(0) < next {
+                    tokio::time::sleep(HELD_INTERVAL).await;
+                    break;
+                }
+                match item {
+                    Item::Record(record) if endpoint_log.is_delivered(record.position) => {}
+                    Item::Record(record) => self.handle_new(record).await,
+                    Item::Gap(gap) => endpoint_log.lost(gap),
+                }
+                next = end;
+            }
+        }
+    }
+
+    /// Waits until the log has a record at this position, or until held records have to be checked.
+    async fn wait_for(&mut self, position: Position) {
+        let written = self.log.endpoint_log.written_behind(position);
+        // Errors mean that the time is over.
+        if self.has_deferred || self.log.gate.is_holding() {
+            let _ = tokio::time::timeout(HELD_INTERVAL, written).await;
+            return;
+        }
+        written.await;
+        let gathering =
+            if std::mem::take(&mut self.gathered) < MANY_BYTES { GATHERING } else { SHORT_GATHERING };
+        let gathering = gathering.min(self.log.options.batching.deadline / 10);
+        if gathering >= SHORT_GATHERING {
+            let _ = tokio::time::timeout(gathering, self.log.hurry.notified()).await;
+        }
+    }
+
+    /// Handles a record that is read for the first time.
+    async fn handle_new(&mut self, record: Record) {
+        self.log.endpoint_log.found(&record);
+        if let Some(files) = &self.log.delivery.files
+            && let Some((Piece { origin: Some(origin), .. }, _)) = Piece::decode(&record.payload)
+        {
+            files.read(record.position, origin);
+        }
+        let flow = record::flow(&record.payload).unwrap_or_default();
+        let after = self.tenants.get(&flow.tenant).and_then(|tenant| tenant.last(flow.lane));
+        if self.log.gate.passes(&flow, record.position, record.stamp_ms, after) {
+            self.push(record).await;
+        }
+    }
+
+    /// Reads the held records that may be sent now. They do not wait for requests to fill up, because other members may
+    /// be waiting for them in turn.
+    async fn read_released(&mut self) {
+        let (endpoint_log, released) = (self.log.endpoint_log.clone(), self.log.gate.release());
+        let mut positions = released.as_slice();
+        while let Some(first) = positions.first() {
+            for item in endpoint_log.read(*first).await {
+                let wanted =
+                    positions.split_off(..positions.partition_point(|position| *position < item.next()));
+                match (item, wanted) {
+                    // A limit may have dropped them in the meantime.
+                    (_, Some(wanted))
+                        if wanted.iter().all(|position| endpoint_log.is_delivered(*position)) => {}
+                    (Item::Record(record), _) => self.push(record).await,
+                    (Item::Gap(gap), _) => endpoint_log.lost(gap),
+                }
+            }
+        }
+        if !released.is_empty() {
+            self.tenants.values().for_each(TenantLanes::hurry);
+        }
+    }
+
+    /// Puts a record into its lane, or defers it if its tenant has no memory left.
+    async fn push(&mut self, record: Record) {
+        let position = record.position;
+        let Some(piece) = self.log.endpoint_log.piece(&record).await else { return };
+        drop(record);
+        self.gathered += piece.body.len();
+        if !self.tenants.contains_key(&piece.tenant) {
+            self.add_tenant(piece.tenant.clone()).await;
+        }
+        let is_alone = self.tenants.len() == 1;
+        let tenant = self.tenants.get_mut(&piece.tenant).expect("it is added");
+        let size = tenant.size(&piece);
+        let room = match tenant.deferred.is_empty().then(|| tenant.try_room(size)) {
+            Some(None) if !self.log.delivery.policy.has_tenants => Some(tenant.room(size).await),
+            Some(None) if is_alone => {
+                let retried = || self.log.endpoint_log.figures().retried_items.load(Ordering::Relaxed);
+                let before = retried();
+                let room = tokio::time::timeout(ROOM_PATIENCE, tenant.room(size)).await.ok();
+                // A tenant at its rate limit makes progress, but must not hide another one in the log.
+                room.filter(|_| retried() == before)
+            }
+            room => room.flatten(),
+        };
+        match room {
+            Some(room) => tenant.push(position, piece, room),
+            None => {
+                tenant.defer(position, piece.lane, size);
+                self.has_deferred = true;
+            }
+        }
+    }
+
+    async fn add_tenant(&mut self, tenant: Tenant) {
+        while self.tenants.len() >= TENANTS_MAX || self.swept.elapsed() >= SWEEP_INTERVAL {
+            self.swept = Instant::now();
+            self.tenants.retain(|_, lanes| !lanes.is_idle());
+            if self.tenants.len() >= TENANTS_MAX {
+                self.tenants.values().for_each(TenantLanes::hurry);
+                self.read_deferred().await;
+                tokio::time::sleep(HELD_INTERVAL).await;
+            }
+        }
+        self.tenants
+            .insert(tenant, TenantLanes::new(self.log.clone(), self.tasks.clone(), self.room.clone()));
+    }
+
+    /// Reads the deferred records for which there is memory now.
+    async fn read_deferred(&mut self) {
+        if !self.has_deferred {
+            return;
+        }
+        let endpoint_log = &self.log.endpoint_log;
+        for tenant in self.tenants.values_mut() {
+            'tenant: while let Some((&first, &size)) = tenant.deferred.first_key_value() {
+                // A limit may have dropped it in the meantime.
+                if endpoint_log.is_delivered(first) {
+                    tenant.deferred.remove(&first);
+                    continue;
+                }
+                if tenant.try_room(size).is_none() {
+                    tenant.hurry();
+                    break;
+                }
+                for item in endpoint_log.read(first).await {
+                    match item {
+                        Item::Record(record) => {
+                            let Some(size) = tenant.deferred.get(&record.position) else { continue };
+                            let Some(room) = tenant.try_room(*size) else { continue 'tenant };
+                            if let Some(piece) = endpoint_log.piece(&record).await {
+                                tenant.push(record.position, piece, room);
+                            }
+                        }
+                        Item::Gap(gap) if gap.positions.contains(&first) => endpoint_log.lost(gap),
+                        Item::Gap(_) => continue 'tenant,
+                    }
+                }
+            }
+        }
+        self.has_deferred = self.tenants.values().any(|tenant| !tenant.deferred.is_empty());
+    }
+}

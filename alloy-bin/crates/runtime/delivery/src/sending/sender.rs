@@ -1,0 +1,159 @@
+//! Sends the records of one log: the tasks that read it and that run its lanes.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use alloy_wal::Position;
+use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::client::{Client, TENANT};
+use super::delivery::Delivery;
+use super::reader::Reader;
+use super::standing::Standing;
+use crate::cluster::order::{Gate, Index};
+use crate::wal::endpoint_log::{EndpointLog, Segments};
+use crate::{Clearance, Options, Piece, Policy};
+use alloy_formats::telemetry::{Page, write_metrics};
+
+/// Reads one log, sends its records and acknowledges them.
+pub(crate) struct Sender {
+    pub(crate) endpoint_log: Arc<EndpointLog>,
+    pub(crate) options: Arc<Options>,
+    /// True if the log has the records of a member that has left.
+    pub(crate) is_adopted: bool,
+    pub(crate) gate: Gate,
+    pub(crate) index: AsyncMutex<Index>,
+    pub(crate) delivery: Delivery,
+    /// The number of callers that wait until everything is delivered.
+    pub(crate) flushes: watch::Sender<usize>,
+    /// Notified when such a caller comes.
+    pub(crate) hurry: Notify,
+    url: String,
+}
+
+/// The tasks of a sender. They end when this is dropped.
+pub(crate) struct Sending {
+    pub(crate) log: Arc<Sender>,
+    reading: JoinSet<()>,
+    /// The reader starts the task of a lane with its first record.
+    lanes: Arc<Mutex<JoinSet<()>>>,
+}
+
+impl Sender {
+    pub(crate) fn new(endpoint_log: Arc<EndpointLog>, options: Arc<Options>, policy: Policy) -> Self {
+        let client = Client::new(options.endpoint.clone(), options.retry.on_too_many_requests);
+        Sender::of(Delivery::new(endpoint_log, Arc::new(client), options, policy))
+    }
+
+    /// Creates the sender of an adopted log, which uses the connections of this one.
+    pub(crate) fn adopted(&self, endpoint_log: EndpointLog, options: Options) -> Self {
+        let Delivery { client, policy, .. } = &self.delivery;
+        let delivery = Delivery::new(Arc::new(endpoint_log), client.clone(), Arc::new(options), *policy);
+        Sender { is_adopted: true, ..Sender::of(delivery) }
+    }
+
+    fn of(delivery: Delivery) -> Self {
+        let (endpoint_log, options) = (delivery.endpoint_log.clone(), delivery.options.clone());
+        Sender {
+            endpoint_log,
+            is_adopted: false,
+            gate: Gate::default(),
+            index: AsyncMutex::default(),
+            delivery,
+            flushes: watch::Sender::new(0),
+            hurry: Notify::new(),
+            url: options.endpoint.url.to_string(),
+            options,
+        }
+    }
+
+    pub(crate) fn segments(&self) -> Segments {
+        self.delivery.policy.segments
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.options.endpoint.name
+    }
+
+    pub(crate) fn clearance(&self) -> Option<&dyn Clearance> {
+        self.options.clearance.as_deref()
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Returns the tenant of records that name none.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.options.endpoint.headers.get(TENANT)?.to_str().ok()
+    }
+
+    pub(crate) fn standing(&self) -> &Standing {
+        &self.delivery.client.standing
+    }
+
+    pub(crate) fn wants_newer(&self) -> bool {
+        self.options.endpoint.newer_headers.is_some()
+            && !self.endpoint_log.figures().newer_refused.load(Ordering::Relaxed)
+    }
+
+    /// Writes the metrics of the endpoint's answers.
+    pub(crate) fn collect(&self, page: &mut Page, labels: &[(&str, &str)]) {
+        self.standing().collect(page, labels);
+        page.labelled(labels, |page| {
+            write_metrics! { page,
+                /// Items that count as sent, of requests that the endpoint stored in part without saying how much it refused.
+                counter("alloy_endpoint_uncertain_items_total") = self.delivery.client.uncertain_items,
+            }
+        });
+    }
+
+    /// Starts to send.
+    pub(crate) fn start(self: &Arc<Self>) -> Sending {
+        let (mut reading, lanes) = (JoinSet::new(), Arc::default());
+        reading.spawn(alloy_system::essential(Reader::new(self.clone(), Arc::clone(&lanes)).run()));
+        Sending { log: self.clone(), reading, lanes }
+    }
+
+    /// Sends without waiting for requests to fill up, until the records that are in the log now are
+    /// delivered. Returns false if `patience` is over first.
+    pub(crate) async fn flush(&self, patience: Duration) -> bool {
+        self.flushes.send_modify(|flushes| *flushes += 1);
+        self.hurry.notify_one();
+        let delivered = tokio::time::timeout(patience, self.endpoint_log.delivered()).await;
+        self.flushes.send_modify(|flushes| *flushes -= 1);
+        if let Some(files) = &self.delivery.files {
+            // A handover follows. The next owner repeats each batch that is not reported as delivered.
+            files.wait_for_reports();
+        }
+        delivered.is_ok()
+    }
+
+    /// Acknowledges a record that another member sends.
+    pub(crate) fn finish(&self, position: Position, piece: &Piece) {
+        self.delivery.leave_to_other(Some(position), piece);
+    }
+}
+
+impl Sending {
+    /// Begins no further request. Records that arrive from now on stay in the log.
+    pub(crate) fn close(&self) {
+        self.log.delivery.closing.cancel();
+    }
+
+    /// Ends the tasks. Requests in flight are awaited until `deadline`: if they were cut off, their data would be sent
+    /// twice. Records that the lanes have not acknowledged are read again at the next start.
+    pub(crate) async fn finish(mut self, deadline: Instant) -> Arc<Sender> {
+        self.close();
+        // The tasks must end here, since each of them holds the log.
+        self.reading.shutdown().await;
+        let mut lanes = std::mem::take(&mut *self.lanes.lock().expect("no code panics while holding it"));
+        let answered = async { while lanes.join_next().await.is_some() {} };
+        let _ = tokio::time::timeout_at(deadline, answered).await;
+        lanes.shutdown().await;
+        self.log
+    }
+}

@@ -1,0 +1,159 @@
+//! The lanes of one tenant in one log, and the memory for their records. All tenants share the log's memory, and each
+//! has a small reserve, so that a tenant whose requests fail cannot take everything.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use alloy_wal::Position;
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::lane::{Lane, Pending};
+use super::sender::Sender;
+use crate::Piece;
+use alloy_formats::telemetry::lane_key;
+
+/// Maximum number of records in the shared memory. The log's window is eight times as large.
+const IN_FLIGHT_MAX: usize = 8192;
+/// The shared memory is this many times as large as the reserve of a tenant: 8 MiB and 256 KiB for Loki.
+const RESERVES: usize = 32;
+
+/// An amount of memory for records. A record that is larger takes all of it.
+#[derive(Clone)]
+pub(crate) struct Room {
+    bytes: usize,
+    free: Arc<Semaphore>,
+}
+
+impl Room {
+    /// Creates the memory that the tenants of a log share.
+    pub(crate) fn shared(log: &Sender) -> Self {
+        Room::new(log.options.batching.in_flight_bytes.clamp(IN_FLIGHT_MAX, u32::MAX as usize))
+    }
+
+    fn new(bytes: usize) -> Self {
+        Room { bytes, free: Arc::new(Semaphore::new(bytes)) }
+    }
+
+    async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
+        self.free.clone().acquire_many_owned(bytes.min(self.bytes) as u32).await.expect("never closed")
+    }
+
+    fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.free.clone().try_acquire_many_owned(bytes.min(self.bytes) as u32).ok()
+    }
+}
+
+/// The lanes of one tenant. Their tasks end when this is dropped and they have no request.
+pub(crate) struct TenantLanes {
+    log: Arc<Sender>,
+    tasks: Arc<Mutex<JoinSet<()>>>,
+    /// Each lane that has got a record, and the last record that has been assigned to it.
+    lanes: Vec<(Option<Arc<Lane>>, Option<Position>)>,
+    ended: CancellationToken,
+    shared: Room,
+    reserve: Option<Room>,
+    /// The records that wait on the disk for memory, each with its size. The window of the log limits their number.
+    pub(crate) deferred: BTreeMap<Position, usize>,
+}
+
+impl TenantLanes {
+    pub(crate) fn new(log: Arc<Sender>, tasks: Arc<Mutex<JoinSet<()>>>, shared: Room) -> Self {
+        TenantLanes {
+            lanes: vec![(None, None); log.options.batching.lanes.max(1)],
+            ended: log.delivery.closing.child_token(),
+            reserve: log.delivery.policy.has_tenants.then(|| Room::new(shared.bytes / RESERVES)),
+            deferred: BTreeMap::new(),
+            log,
+            tasks,
+            shared,
+        }
+    }
+
+    /// Returns the memory that a piece counts for.
+    pub(crate) fn size(&self, piece: &Piece) -> usize {
+        (self.log.options.batching.form.weigh)(&piece.body).max(self.shared.bytes / IN_FLIGHT_MAX)
+    }
+
+    pub(crate) fn try_room(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+        self.shared.try_take(size).or_else(|| self.reserve.as_ref()?.try_take(size))
+    }
+
+    pub(crate) async fn room(&self, size: usize) -> OwnedSemaphorePermit {
+        let Some(reserve) = &self.reserve else { return self.shared.take(size).await };
+        tokio::select! {
+            room = self.shared.take(size) => room,
+            room = reserve.take(size) => room,
+        }
+    }
+
+    /// Returns the record that will be delivered last of those that may have this lane.
+    pub(crate) fn last(&self, lane: u64) -> Option<Position> {
+        self.lanes[self.index_of(lane)].1
+    }
+
+    /// Leaves a record on the disk until there is memory for it.
+    pub(crate) fn defer(&mut self, position: Position, lane: u64, size: usize) {
+        self.deferred.insert(position, size);
+        let index = self.index_of(lane);
+        // Deferred records are read in the order of the log.
+        self.lanes[index].1 = self.lanes[index].1.max(Some(position));
+    }
+
+    /// Puts a record into its lane.
+    pub(crate) fn push(&mut self, position: Position, mut piece: Piece, room: OwnedSemaphorePermit) {
+        if !piece.body.is_unique() {
+            // The body is a part of a larger buffer, which it would keep until it is delivered. The records
+            // of a slow lane come from many such buffers.
+            piece.body = Bytes::copy_from_slice(&piece.body);
+        }
+        if let (Some(clearance), Some(origin)) = (self.log.clearance(), &piece.origin) {
+            clearance.waits(origin);
+        }
+        let index = self.index_of(piece.lane);
+        let (lane, last) = &mut self.lanes[index];
+        if self.deferred.remove(&position).is_none()
+            || !last.is_some_and(|last| self.deferred.contains_key(&last))
+        {
+            *last = Some(position);
+        }
+        let lane = lane.get_or_insert_with(|| {
+            let lane = Arc::new(Lane::default());
+            let (log, own, ended) = (self.log.clone(), lane.clone(), self.ended.clone());
+            let mut tasks = self.tasks.lock().expect("no code panics while holding it");
+            while tasks.try_join_next().is_some() {}
+            tasks.spawn(alloy_system::essential(async move {
+                own.run(&log.delivery, log.flushes.subscribe(), ended).await
+            }));
+            lane
+        });
+        self.log.endpoint_log.ledger.read(piece.items.into());
+        lane.push(Pending { position: Some(position), piece, since: Instant::now(), _room: Some(room) });
+    }
+
+    /// Sends the queued records without waiting for requests to fill up.
+    pub(crate) fn hurry(&self) {
+        self.lanes.iter().filter_map(|(lane, _)| lane.as_ref()).for_each(|lane| lane.hurry());
+    }
+
+    /// Returns true if all records are delivered.
+    pub(crate) fn is_idle(&self) -> bool {
+        let mut last = self.lanes.iter().filter_map(|(_, last)| *last);
+        self.deferred.is_empty() && last.all(|position| self.log.endpoint_log.is_delivered(position))
+    }
+
+    /// Returns the queue for the records of a lane. Records of release 0.1.0 have the same one as their successors,
+    /// whose lane is shared.
+    fn index_of(&self, lane: u64) -> usize {
+        (lane_key(lane) % self.lanes.len() as u64) as usize
+    }
+}
+
+impl Drop for TenantLanes {
+    fn drop(&mut self) {
+        self.ended.cancel();
+    }
+}

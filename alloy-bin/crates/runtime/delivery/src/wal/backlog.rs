@@ -1,0 +1,82 @@
+//! Notices a backlog, and calculates when the log will be full.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::LogState;
+use alloy_system::Fault;
+
+/// The age of the oldest record from which a log has a backlog, beyond the time for which requests fill up.
+const LATE: Duration = Duration::from_secs(15);
+/// The time over which the growth is measured. It includes a scrape at the default interval.
+const WINDOW: Duration = Duration::from_secs(70);
+
+const GROWS: Fault = Fault::error(
+    "Backlog grows",
+    "the endpoint takes less data than arrives",
+    "Repair the endpoint or make it faster, allow more requests at a time, or send less.",
+);
+const STAYS: Fault = Fault::warning(
+    "Backlog",
+    "data is delivered late",
+    "Wait while the backlog shrinks. Otherwise check the endpoint, and the members for whose data it waits.",
+);
+
+/// The recent sizes of a log's backlog, in bytes.
+#[derive(Default)]
+pub(crate) struct Backlog(VecDeque<(Instant, u64)>);
+
+impl Backlog {
+    /// Notes the state of the log, and describes its backlog if it has one. `deadline` is the time for which a request
+    /// may wait to fill up.
+    pub(crate) fn check(
+        &mut self,
+        log: &LogState,
+        deadline: Duration,
+        now: Instant,
+    ) -> Option<(Fault, String)> {
+        self.0.retain(|(at, _)| now.duration_since(*at) <= WINDOW);
+        let oldest = self.0.front().copied();
+        self.0.push_back((now, log.lag_bytes));
+        let (since, bytes_then) = oldest.filter(|_| log.lag > deadline.saturating_add(LATE))?;
+        let behind = format!("{} behind, with {} bytes", roughly(log.lag.as_secs()), log.lag_bytes);
+        if log.lag_bytes <= bytes_then {
+            return Some((STAYS, behind));
+        }
+        let per_second = (log.lag_bytes - bytes_then) as f64 / now.duration_since(since).as_secs_f64();
+        let left_s = log.limit_bytes.saturating_sub(log.lag_bytes) as f64 / per_second;
+        Some((GROWS, format!("{behind}; at this rate the WAL is full in {}", roughly(left_s as u64))))
+    }
+}
+
+fn roughly(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_that_grows_says_when_the_log_is_full() {
+        let (mut backlog, start) = (Backlog::default(), Instant::now());
+        let mut check = |second, lag_s, lag_bytes| {
+            let lag = Duration::from_secs(lag_s);
+            let log = LogState { lag, lag_bytes, limit_bytes: 63_000, ..LogState::default() };
+            backlog.check(&log, Duration::from_secs(5), start + Duration::from_secs(second))
+        };
+        assert_eq!(check(0, 900, 0), None, "old records at the start are no backlog yet");
+        assert_eq!(check(15, 15, 1500), None);
+        let text = "30 s behind, with 3000 bytes; at this rate the WAL is full in 10 min";
+        assert_eq!(check(30, 30, 3000), Some((GROWS, text.to_owned())));
+        assert_eq!(check(95, 25, 2000).unwrap().0, STAYS);
+        assert_eq!(check(100, 3, 100), None);
+    }
+}

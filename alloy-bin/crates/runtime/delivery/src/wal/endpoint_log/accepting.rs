@@ -1,0 +1,184 @@
+//! Stores records in a log, and counts those that it refuses.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use alloy_wal::{Limit, Position, Wal};
+
+use super::{EndpointLog, now_ms};
+use crate::metrics::add;
+use crate::wal::keeper::Round;
+use crate::wal::ledger::{LOG_FULL, LOG_FULL_LOST, Ledger};
+use crate::{Error, Piece, WhenFull};
+use alloy_component::Attempt;
+
+/// The time for which the log has to take all data before a refusal is forgotten: a full log refuses and
+/// accepts data in turns.
+const REFUSAL_MEMORY: Duration = Duration::from_secs(10);
+/// The part of a log's limit that is its reserve, which has at least one segment. Of 4 GiB these are 64 MiB.
+const RESERVE_PART: u64 = 64;
+/// The error text of a log that has failed.
+const FAILED: &str = "the folder of the WAL is gone; the agent must be started again";
+/// The error text of a log that is closed.
+const CLOSED: &str = "the WAL is closed";
+
+impl EndpointLog {
+    /// Stages the pieces and waits until they are in the file. Pieces that do not fit into one
+    /// batch of the log are stored group by group: if a group after the first is refused, its items
+    /// are counted and lost, since the source cannot take back a part.
+    pub(crate) async fn accept(&self, pieces: &[Piece]) -> Result<(), Error> {
+        let mut rest = pieces;
+        while !rest.is_empty() {
+            let (group, behind) = rest.split_at(first_group(rest, self.batch_bytes));
+            let accepted = async {
+                let (end, round) = self.append(group)?;
+                let mut staged = Staged { ledger: &self.ledger, items: items(group) };
+                self.written(end, &round).await.inspect_err(|_| staged.items = 0)
+            };
+            if let Err(error) = accepted.await {
+                self.refused(items(rest), &error);
+                return if rest.len() == pieces.len() { Err(error) } else { Ok(()) };
+            }
+            add(&self.figures.accepted_items, items(group));
+            self.refusal.send_if_modified(|refusal| {
+                refusal.take_if(|(last, _)| last.elapsed() > REFUSAL_MEMORY).is_some()
+            });
+            let newest_ms = group.iter().map(|piece| piece.newest_ms).max().unwrap_or(i64::MIN);
+            self.figures.newest_accepted_ms.fetch_max(newest_ms, Ordering::Relaxed);
+            rest = behind;
+        }
+        Ok(())
+    }
+
+    /// Stores pieces that another member has accepted, each with the time of that, and waits until they are in the
+    /// file. After an error the first of them may be stored.
+    pub(crate) async fn accept_stamped(&self, pieces: &[(u64, Piece)]) -> Result<(), Error> {
+        let mut staged = Vec::with_capacity(pieces.len());
+        for (stamp_ms, piece) in pieces {
+            staged.push(self.append_at(std::slice::from_ref(piece), *stamp_ms)?);
+        }
+        for ((end, round), (_, piece)) in staged.iter().zip(pieces) {
+            self.written(*end, round).await?;
+            add(&self.figures.accepted_items, piece.items.into());
+            self.ledger.store(piece.items.into());
+        }
+        Ok(())
+    }
+
+    /// Returns an error if the pieces would take space of the reserve. That space is for batches that another
+    /// destination has taken already.
+    pub(crate) fn lack_of_reserve(&self, pieces: &[Piece]) -> Option<Error> {
+        let (limit, segment) = (self.wal.max_bytes(), self.wal.options().segment_bytes);
+        let bytes: u64 = pieces.iter().map(|piece| piece.body.len() as u64).sum();
+        if pieces.is_empty() || self.wal.room_bytes() >= bytes + segment.max(limit / RESERVE_PART) {
+            return None;
+        }
+        // A log without a backlog takes all that fits: the batch may be larger than the log, or bases fill it.
+        let backlog = self.wal.cursor(self.consumer).unwrap_or_default().lag_bytes;
+        let full = || alloy_wal::Error::Full { limit: Limit::Disk, bytes: limit };
+        (backlog >= segment / 2).then(|| Error::Full(full().to_string()))
+    }
+
+    pub(crate) fn set_when_full(&self, when_full: WhenFull) {
+        self.is_optional.store(when_full == WhenFull::Drop, Ordering::Relaxed);
+    }
+
+    /// Returns true if data that the log refuses is dropped, and no source waits for the log.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.is_optional.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.ended.is_cancelled()
+    }
+
+    /// Returns true if the disk can be written, and the log has freed space since it last refused data.
+    pub(crate) fn has_room(&self) -> bool {
+        let refused = *self.released_at_refusal.lock().expect("no code panics while holding it");
+        let is_full = refused == Some(self.wal.watermarks().released) && !self.is_empty();
+        !is_full && self.keeper.trouble().is_none()
+    }
+
+    /// Counts the refused items. They are lost if nobody offers them again.
+    pub(crate) fn refused(&self, items: u64, error: &Error) {
+        add(&self.figures.refused_items, items);
+        *self.released_at_refusal.lock().expect("no code panics while holding it") =
+            Some(self.wal.watermarks().released);
+        self.refusal
+            .send_if_modified(|refusal| refusal.replace((Instant::now(), error.to_string())).is_none());
+        // If the log is closed, the component's successor gets the batch.
+        if !self.is_closed() {
+            let is_lost = self.is_optional() || Attempt::current() == Attempt::Last;
+            self.ledger.turn_away(if is_lost { &LOG_FULL_LOST } else { &LOG_FULL }, items, error);
+        }
+    }
+
+    /// Stages the pieces. Returns the position after the last one, and the round that knows whether
+    /// they are withdrawn.
+    pub(crate) fn append(&self, pieces: &[Piece]) -> Result<(Position, Arc<Round>), Error> {
+        self.append_at(pieces, now_ms())
+    }
+
+    fn append_at(&self, pieces: &[Piece], stamp_ms: u64) -> Result<(Position, Arc<Round>), Error> {
+        if self.ended.is_cancelled() {
+            return Err(Error::Failed(CLOSED.to_owned()));
+        }
+        let staged = self.keeper.stage(|round| self.stage(pieces, round, stamp_ms));
+        match staged.inspect_err(|_| self.make_room()).map_err(Error::Full)? {
+            (Ok(positions), round) => Ok((positions.end, round)),
+            (Err(error), _) if error.is_full() => {
+                self.make_room();
+                Err(Error::Full(error.to_string()))
+            }
+            (Err(error), _) => Err(Error::Failed(error.to_string())),
+        }
+    }
+
+    /// Waits until all records before `end` are in the file. Records that were staged after the
+    /// thread's last write are refused, since they are only in memory. Records that the disk did
+    /// not take in time are refused too.
+    pub(crate) async fn written(&self, end: Position, round: &Round) -> Result<(), Error> {
+        let written = tokio::select! {
+            biased;
+            () = round.ended() => Ok(()),
+            reached = self.reached(end, |watermarks| watermarks.written) => match reached {
+                true => Ok(()),
+                false => Err(Error::Failed(FAILED.to_owned())),
+            },
+            () = self.ended.cancelled() => match self.wal.watermarks().written {
+                written if written >= end => Ok(()),
+                _ => Err(Error::Failed(CLOSED.to_owned())),
+            },
+        };
+        // This check comes last: after a withdrawal, the positions may belong to other records.
+        round.refusal(end).map_or(written, |reason| Err(Error::Full(reason)))
+    }
+}
+
+/// Enters items in the ledger when it is dropped: staged records are written even if their sender stops waiting.
+struct Staged<'a> {
+    ledger: &'a Ledger,
+    items: u64,
+}
+
+impl Drop for Staged<'_> {
+    fn drop(&mut self) {
+        self.ledger.store(self.items);
+    }
+}
+
+/// Returns the number of items in the pieces.
+pub(crate) fn items(pieces: &[Piece]) -> u64 {
+    pieces.iter().map(|piece| u64::from(piece.items)).sum()
+}
+
+/// Number of pieces that go into the next batch: as many as fit, and at least one.
+pub(crate) fn first_group(pieces: &[Piece], batch_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fits = |piece: &&Piece| {
+        bytes += piece.body.len();
+        bytes <= batch_bytes
+    };
+    pieces.iter().take_while(fits).count().max(1)
+}

@@ -1,0 +1,220 @@
+//! The thread that maintains an endpoint's log: it writes staged records at once, syncs them within
+//! the interval, saves the cursor, frees segments and prepares new ones.
+//!
+//! If the disk is full, read-only or fails for a while, the thread keeps trying and still frees
+//! segments, since this may make room. Meanwhile nothing new is staged. Records that were staged
+//! and not written are withdrawn, so that their sources learn of it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+
+use alloy_wal::{Fill, Log, Position, Wal};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::endpoint_log::now_ms;
+
+/// The interval for saving the cursor, and for freeing and preparing segments. After power loss, at
+/// most the data that was acknowledged within this time is delivered twice; after `kill -9`, the
+/// data that was in flight.
+const TIDY_INTERVAL: Duration = Duration::from_millis(250);
+/// The wait after a failure before the thread tries again.
+const FAILED_WAIT: Duration = Duration::from_millis(500);
+/// The longest time that staged records wait for a disk that cannot be written. A shorter outage
+/// has no effect.
+const STAGED_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The state that the thread shares with the tasks.
+#[derive(Clone)]
+pub(crate) struct Keeper {
+    stop: Arc<AtomicBool>,
+    /// Locked while records are staged, so that nothing is staged during a withdrawal.
+    round: Arc<Mutex<Arc<Round>>>,
+    /// The reason why the disk cannot be written.
+    trouble: Arc<watch::Sender<Option<String>>>,
+    sync_interval: Duration,
+    endpoint: Arc<str>,
+}
+
+/// The records that are staged between two withdrawals.
+#[derive(Default)]
+pub(crate) struct Round {
+    /// The first withdrawn position, and the reason.
+    withdrawn: OnceLock<(Position, String)>,
+    ended: CancellationToken,
+}
+
+impl Round {
+    /// Waits until records of this round are withdrawn.
+    pub(crate) async fn ended(&self) {
+        self.ended.cancelled().await;
+    }
+
+    /// The reason why the records that end at `end` were withdrawn, or `None` if they were not.
+    pub(crate) fn refusal(&self, end: Position) -> Option<String> {
+        self.withdrawn.get().filter(|(from, _)| *from < end).map(|(_, reason)| reason.clone())
+    }
+}
+
+impl Keeper {
+    pub(crate) fn new(endpoint: &str, sync_interval: Duration) -> Self {
+        Keeper {
+            stop: Arc::default(),
+            round: Arc::default(),
+            trouble: Arc::default(),
+            sync_interval,
+            endpoint: endpoint.into(),
+        }
+    }
+
+    pub(crate) fn endpoint(&self) -> &str {
+        &self.endpoint
+    }
+
+    /// The reason why the disk cannot be written, or `None` if it can.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.trouble.borrow().clone()
+    }
+
+    pub(crate) fn troubles(&self) -> watch::Receiver<Option<String>> {
+        self.trouble.subscribe()
+    }
+
+    /// Tells the thread to end after a last sync. The caller may have to wake the thread.
+    pub(crate) fn stop(&self) {
+        self.stop.store(true, Ordering::Release);
+    }
+
+    /// Stages records with `stage`, which gets the current round. If the disk cannot be written, returns
+    /// the reason instead.
+    pub(crate) fn stage<T>(&self, stage: impl FnOnce(&Arc<Round>) -> T) -> Result<(T, Arc<Round>), String> {
+        let round = self.round();
+        match self.trouble() {
+            Some(reason) => Err(reason),
+            None => Ok((stage(&round), round.clone())),
+        }
+    }
+
+    fn round(&self) -> MutexGuard<'_, Arc<Round>> {
+        self.round.lock().expect("no code panics while holding it")
+    }
+
+    /// The main loop of the thread.
+    pub(crate) fn keep(&self, log: &Log) {
+        let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+        let mut context = Context::from_waker(&waker);
+        let (mut synced, mut tidied) = (Instant::now(), Instant::now());
+        let mut failing: Option<Instant> = None;
+        loop {
+            let stop = self.stop.load(Ordering::Acquire);
+            let written_before = log.watermarks().written;
+            let mut done = write(log);
+            let mut seen = log.watermarks();
+            if done.is_ok() && seen.durable < seen.written && (stop || synced.elapsed() >= self.sync_interval)
+            {
+                done = log.sync().map(|watermarks| seen = watermarks);
+                synced = Instant::now();
+            }
+            if stop || done.is_err() || failing.is_some() || tidied.elapsed() >= TIDY_INTERVAL {
+                done = tidy(log, done.is_ok() && failing.is_none(), written_before);
+                tidied = Instant::now();
+                seen = log.watermarks();
+            }
+            if stop {
+                let done = done.and_then(|()| log.finish());
+                return self.note(done);
+            }
+            let failed = done.is_err();
+            failing = failed.then(|| failing.unwrap_or_else(Instant::now));
+            self.note(done);
+            if failing.is_some_and(|since| since.elapsed() >= STAGED_PATIENCE) {
+                self.withdraw(log);
+            }
+            let wait = match (failed, seen.durable < seen.written) {
+                (true, _) => FAILED_WAIT,
+                (false, true) => self.sync_interval.saturating_sub(synced.elapsed()),
+                (false, false) => TIDY_INTERVAL.saturating_sub(tidied.elapsed()),
+            };
+            if failed || log.poll_watermarks(&mut context, &seen) == Poll::Pending {
+                std::thread::park_timeout(wait);
+            }
+        }
+    }
+
+    /// Withdraws the staged records, and notifies the tasks that wait for them.
+    fn withdraw(&self, log: &Log) {
+        let mut round = self.round();
+        // A log that has failed notifies these tasks itself.
+        let Ok(withdrawn) = log.withdraw_staged() else { return };
+        if withdrawn.is_empty() {
+            return;
+        }
+        let last = std::mem::take(&mut *round);
+        let reason = self.trouble().unwrap_or_default();
+        last.withdrawn.set((withdrawn.start, reason)).expect("a round ends once");
+        last.ended.cancel();
+    }
+
+    /// Remembers that a problem begins or ends, and logs each change once.
+    fn note(&self, done: alloy_wal::Result<()>) {
+        let now = done.err().map(|error| match &error {
+            // The outer error only says that the log has failed; the first error gives the reason.
+            alloy_wal::Error::Failed(first) => format!("{error}: {first}"),
+            _ => error.to_string(),
+        });
+        match (self.trouble().is_some(), &now) {
+            (false, Some(error)) => {
+                tracing::error!(
+                    problem = false,
+                    endpoint = &*self.endpoint,
+                    error,
+                    "the WAL cannot be written; new data is refused until it can"
+                );
+            }
+            (true, None) => tracing::info!(endpoint = &*self.endpoint, "the WAL can be written again"),
+            _ => {}
+        }
+        self.trouble.send_if_modified(|trouble| {
+            let is_news = *trouble != now;
+            *trouble = now;
+            is_news
+        });
+    }
+}
+
+/// Writes the staged records.
+fn write(log: &Log) -> alloy_wal::Result<()> {
+    let seen = log.watermarks();
+    if seen.staged > seen.written { log.write().map(drop) } else { Ok(()) }
+}
+
+/// Saves the cursor, frees delivered segments, writes records that found no room before, and
+/// prepares the next segment. `is_well` means that the disk can be written. In that case a spare
+/// segment only saves time, so a full disk is no error: the log continues in the space that it has.
+/// Otherwise the outage ends when a record after `written_before` is written, or when a segment can be prepared,
+/// because nothing may be staged.
+///
+/// The next segment is prepared when the last one is half full. Until then a delivered segment usually
+/// takes its place, and no new file is needed.
+fn tidy(log: &Log, is_well: bool, written_before: Position) -> alloy_wal::Result<()> {
+    log.release(now_ms())?;
+    write(log)?;
+    let is_well = is_well || log.watermarks().written > written_before;
+    if is_well && log.segment_room() > log.options().segment_bytes / 2 {
+        return Ok(());
+    }
+    log.prepare_with(Fill::Reserve)
+        .or_else(|error| if is_well && error.is_full() { Ok(()) } else { Err(error) })
+}
+
+/// Wakes a thread in the way an executor wakes a task.
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}

@@ -1,0 +1,37 @@
+//! The logs that are open in this process.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+
+use super::endpoint_log::EndpointLog;
+
+static OPEN: Mutex<Vec<(PathBuf, Weak<EndpointLog>)>> = Mutex::new(Vec::new());
+
+/// Registers the log of an endpoint. The log counts as open as long as its `EndpointLog` exists.
+pub(crate) fn note(directory: &Path, endpoint_log: Weak<EndpointLog>) {
+    let mut open = lock();
+    open.retain(|(_, endpoint_log)| endpoint_log.strong_count() > 0);
+    open.push((directory.to_owned(), endpoint_log));
+}
+
+/// True if an endpoint has this log open.
+pub(crate) fn is_open(directory: &Path) -> bool {
+    lock().iter().any(|(open, endpoint_log)| open == directory && endpoint_log.strong_count() > 0)
+}
+
+/// True if a log of the same component is open.
+pub(crate) fn is_sibling_open(directory: &Path) -> bool {
+    lock()
+        .iter()
+        .any(|(open, endpoint_log)| open.parent() == directory.parent() && endpoint_log.strong_count() > 0)
+}
+
+/// Returns false if a log of this process would probably refuse data: it is full, or its disk cannot be written.
+pub fn logs_have_room() -> bool {
+    let open: Vec<_> = lock().iter().filter_map(|(_, endpoint_log)| endpoint_log.upgrade()).collect();
+    open.iter().all(|endpoint_log| endpoint_log.is_optional() || endpoint_log.has_room())
+}
+
+fn lock() -> MutexGuard<'static, Vec<(PathBuf, Weak<EndpointLog>)>> {
+    OPEN.lock().unwrap_or_else(PoisonError::into_inner)
+}

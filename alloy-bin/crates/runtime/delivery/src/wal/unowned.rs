@@ -1,0 +1,215 @@
+//! Logs on disk that contain undelivered data and belong to no endpoint, because an endpoint or a
+//! whole component was removed or renamed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use alloy_wal::{CursorsState, Inspection, SegmentEntry, SegmentState};
+
+use super::endpoint_log::CONSUMER;
+use super::open_logs;
+use alloy_formats::telemetry::{Collect, Page, write_metrics};
+use alloy_system::{Fault, set_fault};
+
+const UNOWNED: Fault = Fault::warning(
+    "WAL without an endpoint",
+    "a WAL has no endpoint: what waits in it is not sent",
+    "Configure the endpoint again, or remove the folder.",
+);
+
+/// A file that marks the folder of a log that was assigned to no endpoint.
+pub(crate) const MARK: &str = "unowned";
+/// The interval of the checks. A log is reported when two consecutive checks find it without an
+/// endpoint: an endpoint that is being recreated does not have its log for a moment.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum depth of the search for logs below the storage folder. Modules can contain modules.
+const DEPTH_MAX: usize = 8;
+
+/// The amount of undelivered data in a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Waiting {
+    records: u64,
+    disk_bytes: u64,
+}
+
+/// A log that belongs to no endpoint.
+#[derive(Debug, Clone)]
+pub struct Unowned {
+    pub(crate) path: PathBuf,
+    pub(crate) waiting: Waiting,
+}
+
+impl Unowned {
+    /// True if the log still exists and belongs to no endpoint.
+    pub(crate) fn is_there(&self) -> bool {
+        self.path.exists() && !open_logs::is_open(&self.path)
+    }
+
+    pub(crate) fn records(&self) -> u64 {
+        self.waiting.records
+    }
+
+    /// The name of the log's folder, which is also the name of the endpoint that would use it.
+    fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+}
+
+impl fmt::Display for Unowned {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (records, path) = (self.waiting.records, self.path.display());
+        write!(formatter, "{records} records wait in a WAL that no endpoint has: ")?;
+        if open_logs::is_sibling_open(&self.path) {
+            let name = self.name();
+            write!(formatter, "set name = {name:?} in the endpoint that is to get them, or remove {path}")
+        } else {
+            let there = "to the component that is to get them while the agent is stopped";
+            write!(formatter, "its component is gone, so move {path} {there}, or remove it")
+        }
+    }
+}
+
+/// The content of a log's folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// A log with records that are not delivered, or with files that cannot be read.
+    Waiting(Waiting),
+    /// A log whose records are all delivered.
+    Delivered,
+    /// The folder does not contain a log.
+    Other,
+}
+
+impl Content {
+    pub(crate) fn waiting(self) -> Option<Waiting> {
+        match self {
+            Content::Waiting(waiting) => Some(waiting),
+            Content::Delivered | Content::Other => None,
+        }
+    }
+}
+
+/// Examines the folder of a log that is not open. If this fails, the log is assumed to contain
+/// undelivered data.
+pub(crate) fn content(directory: &Path) -> Content {
+    let unknown = Content::Waiting(Waiting { records: 0, disk_bytes: 0 });
+    let Ok(log) = Inspection::open(directory) else { return unknown };
+    if log.segments.is_empty() && log.cursors == CursorsState::Missing {
+        return Content::Other;
+    }
+    let is_whole = |segment: &SegmentEntry| {
+        matches!(segment.state, SegmentState::Good | SegmentState::Superseded | SegmentState::Empty)
+    };
+    let is_clean = log.cursors == CursorsState::Saved
+        && log.segments.iter().all(is_whole)
+        && log.others.iter().all(|name| name == MARK);
+    let good = || log.segments.iter().filter(|segment| segment.state == SegmentState::Good);
+    let Some((first, last)) = good().next().zip(good().next_back()) else {
+        return if is_clean { Content::Delivered } else { unknown };
+    };
+    let Ok(report) = log.read(last, &mut |_| ControlFlow::Continue(())) else { return unknown };
+    let consumer = log.consumers.iter().find(|consumer| consumer.name == CONSUMER);
+    let (next, ahead) = consumer.map_or((first.begins, 0), |consumer| {
+        let ahead = consumer.ahead.iter().map(|range| range.end - range.start).sum();
+        (consumer.acknowledged.max(first.begins), ahead)
+    });
+    let records = report.positions.end.saturating_sub(next).saturating_sub(ahead);
+    if records == 0 && is_clean {
+        return Content::Delivered;
+    }
+    Content::Waiting(Waiting { records, disk_bytes: good().map(|segment| segment.file_bytes).sum() })
+}
+
+/// Searches for logs without an endpoint below the storage folder, and reports them.
+#[derive(Debug, Default)]
+pub struct UnownedLogs {
+    storage: PathBuf,
+    found: Mutex<UnownedLog>,
+}
+
+#[derive(Debug, Default)]
+struct UnownedLog {
+    /// The logs that had no endpoint at the last check. The data in such a log does not change.
+    candidates: BTreeSet<PathBuf>,
+    unowned: BTreeMap<PathBuf, Option<Waiting>>,
+}
+
+impl UnownedLogs {
+    /// Creates the search for logs below `storage`, the folder of `--storage.path`.
+    pub fn new(storage: PathBuf) -> Self {
+        UnownedLogs { storage, found: Mutex::default() }
+    }
+
+    /// Repeats the search forever.
+    pub async fn follow(self: Arc<Self>) {
+        loop {
+            let logs = self.clone();
+            // This reads directories and segments, so it runs on a thread that may block.
+            let _ = tokio::task::spawn_blocking(move || logs.look()).await;
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn look(&self) {
+        let mut logs = Vec::new();
+        find_logs(&self.storage, DEPTH_MAX, &mut logs);
+        logs.retain(|log| !open_logs::is_open(log));
+        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let candidates = std::mem::replace(&mut found.candidates, logs.into_iter().collect());
+        let current = found.candidates.clone();
+        found.unowned.retain(|path, _| current.contains(path));
+        for path in current.intersection(&candidates) {
+            if found.unowned.contains_key(path) {
+                continue;
+            }
+            found.unowned.insert(path.clone(), content(path).waiting());
+        }
+        let describe = |(path, waiting): (&PathBuf, &Option<Waiting>)| {
+            Some(Unowned { path: path.clone(), waiting: (*waiting)? }.to_string())
+        };
+        let logs: Vec<String> = found.unowned.iter().filter_map(describe).collect();
+        set_fault(&UNOWNED, (!logs.is_empty()).then(|| logs.join("; ")));
+    }
+}
+
+/// Finds the folders of logs, which are the folders inside a folder named `wal`.
+fn find_logs(folder: &Path, depth: usize, logs: &mut Vec<PathBuf>) {
+    let Some(depth) = depth.checked_sub(1) else { return };
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let path = entry.path();
+        // Symbolic links are not followed.
+        if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            continue;
+        }
+        if folder.file_name().is_some_and(|name| name == "wal") {
+            logs.push(path);
+        } else {
+            find_logs(&path, depth, logs);
+        }
+    }
+}
+
+impl Collect for UnownedLogs {
+    fn collect(&self, page: &mut Page) {
+        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        write_metrics! { page,
+            /// Logs in which data waits and that no endpoint has.
+            gauge("alloy_wal_unowned_logs") = found.unowned.values().flatten().count(),
+        }
+        for (path, waiting) in &found.unowned {
+            let Some(waiting) = waiting else { continue };
+            let path = path.strip_prefix(&self.storage).unwrap_or(path).to_string_lossy();
+            write_metrics! { page,
+                /// Records that wait in a log which no endpoint has.
+                gauge("alloy_wal_unowned_records", log = &*path) = waiting.records,
+                /// Bytes on disk of a log which no endpoint has.
+                gauge("alloy_wal_unowned_disk_bytes", log = &*path) = waiting.disk_bytes,
+            }
+        }
+    }
+}
